@@ -30,6 +30,8 @@ KERNELS ?= 6.1 6.12
 SHARE ?= 0
 # The same targets: 1 makes flushes overlap as on a slow disk.
 OVERLAP ?= 0
+# make sim, stress, kill and power-loss: 1 runs every store as on a server with many cores.
+MANYCORES ?= 0
 # make memory: the limit of each broker in MiB, and how long the producers write. Its data is in DIR.
 MEMORY ?= 256
 MEMORYTIME ?= 10s
@@ -176,18 +178,19 @@ portable: ## compile for macOS, Windows and arm64, and test the portable file la
 test-arm64: ## the tests that depend on the architecture, for arm64, in emulation
 	@GO="$(GO)" ./scripts/arm64.sh "$(TAGS)"
 
-race: ## all tests under the race detector
+race: ## all tests under the race detector, and those of the write path again with 64 processors
 	$(GO) test -race -tags $(TAGS) -timeout 30m $(PKG)
+	$(GO) test -race -tags $(TAGS) -timeout 30m -cpu 64 -parallel 4 $(or $(filter-out ./...,$(PKG)),./internal/partition/wal/journal ./log ./txn)
 
 fuzz: ## run each fuzz target for FUZZTIME (1m)
 	@GO="$(GO)" ./scripts/fuzz.sh "$(TAGS)" "$(FUZZTIME)" $(PKG)
 
 sim: bugs ## the crash models of logs, transactions, queues, tiering, groups and clusters, with random seeds, for SIMTIME (10m) each
 	$(GO) test -count=1 -tags '$(TAGS) plant' $(BUGS) -timeout 0 -run Planted ./internal/cluster/raftlog ./internal/partition/wal/buffer ./internal/test/sim ./internal/test/txnsim ./internal/test/queuesim ./internal/test/tiersim ./broker/internal/membership
-	$(GO) test -tags $(TAGS) -count=1 -timeout 0 ./internal/test/sim -sim.duration=$(SIMTIME) -share.bytes=$(SHARE) -overlap=$(OVERLAP)
+	$(GO) test -tags $(TAGS) -count=1 -timeout 0 ./internal/test/sim -sim.duration=$(SIMTIME) -share.bytes=$(SHARE) -overlap=$(OVERLAP) -many.cores=$(MANYCORES)
 	$(GO) test -tags $(TAGS) -count=1 -run Histories ./internal/cluster/replica -seed=$$(date +%s) -seeds=1000
-	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/txnsim -txnsim.duration=$(SIMTIME) -share.bytes=$(SHARE) -overlap=$(OVERLAP)
-	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/queuesim -queuesim.duration=$(SIMTIME) -share.bytes=$(SHARE) -overlap=$(OVERLAP)
+	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/txnsim -txnsim.duration=$(SIMTIME) -share.bytes=$(SHARE) -overlap=$(OVERLAP) -many.cores=$(MANYCORES)
+	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/queuesim -queuesim.duration=$(SIMTIME) -share.bytes=$(SHARE) -overlap=$(OVERLAP) -many.cores=$(MANYCORES)
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/tiersim -tiersim.duration=$(SIMTIME)
 	$(GO) test -count=1 -tags '$(TAGS) plant' $(BUGS) -timeout 0 -v -run Planted ./internal/test/clustersim -clustersim.allbugs
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/clustersim -clustersim.duration=$(SIMTIME) -clustersim.stories=20 -overlap=$(OVERLAP)
@@ -199,18 +202,18 @@ liveness: bugs ## check that every wait ends, with real goroutines and shortages
 
 stress: bugs ## all operations concurrently under the race detector, for STRESSTIME (1m) in memory and on disk
 	$(GO) test -count=1 -tags '$(TAGS) plant' $(BUGS) -run Planted ./internal/test/stress
-	$(GO) test -count=1 -race -tags $(TAGS) -timeout 0 -v -run '^TestStress$$' ./internal/test/stress -stress.duration=$(STRESSTIME) -share.bytes=$(SHARE) -overlap=$(OVERLAP)
+	$(GO) test -count=1 -race -tags $(TAGS) -timeout 0 -v -run '^TestStress$$' ./internal/test/stress -stress.duration=$(STRESSTIME) -share.bytes=$(SHARE) -overlap=$(OVERLAP) -many.cores=$(MANYCORES)
 
 stress-fallbacks: ## the stress test on the disk of TMPDIR, without each optional system call or file system feature for FALLBACKTIME (10s)
 	$(GO) test -count=1 -tags $(TAGS) -timeout 0 -v -run '^TestFallbacks$$' ./internal/test/stress -stress.fallbacks=$(FALLBACKTIME) -share.bytes=$(or $(filter-out 0,$(SHARE)),1) -overlap=$(OVERLAP)
 
 kill: bugs ## kill -9 a process that appends to a real disk KILLS (300) times, and as often one that writes a single log, or runs a pipeline or a worker pool
 	$(GO) test -count=1 -tags '$(TAGS) plant' $(BUGS) -timeout 20m -run Planted ./internal/test/kill
-	$(GO) test -count=1 -tags $(TAGS) -timeout 0 -v -run '^(TestKill|TestOwnLog|TestPipeline|TestPool|TestFailedJournal)$$' ./internal/test/kill -kill.rounds=$(KILLS) -kill.dir=$(KILLDIR) -share.bytes=$(SHARE) -overlap=$(OVERLAP)
+	$(GO) test -count=1 -tags $(TAGS) -timeout 0 -v -run '^(TestKill|TestOwnLog|TestPipeline|TestPool|TestFailedJournal)$$' ./internal/test/kill -kill.rounds=$(KILLS) -kill.dir=$(KILLDIR) -share.bytes=$(SHARE) -overlap=$(OVERLAP) -many.cores=$(MANYCORES)
 
 power-loss: bugs ## cut the power of ext4 and XFS images under appends and transactions for POWERTIME (1m); needs Linux and root
 	@[ "$$(uname -s) $$(id -u)" = "Linux 0" ] || { echo "make power-loss mounts images, so it needs Linux and root" >&2; exit 1; }
-	$(GO) test -count=1 -tags '$(TAGS) plant' $(BUGS) -timeout 0 -v -run '^TestPowerLoss' ./internal/test/kill -kill.power=$(POWERTIME) -kill.dir=$(KILLDIR) -share.bytes=$(SHARE) -overlap=$(OVERLAP)
+	$(GO) test -count=1 -tags '$(TAGS) plant' $(BUGS) -timeout 0 -v -run '^TestPowerLoss' ./internal/test/kill -kill.power=$(POWERTIME) -kill.dir=$(KILLDIR) -share.bytes=$(SHARE) -overlap=$(OVERLAP) -many.cores=$(MANYCORES)
 
 kernels: ## failed syncs, full disks and power losses on ext4 and XFS, with Debian's kernels in QEMU: KERNELS="6.1 6.12"
 	@GO="$(GO)" ./scripts/kernels.sh "$(TAGS)" $(KERNELS)

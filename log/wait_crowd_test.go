@@ -35,8 +35,15 @@ func crowdedBed(t *testing.T, synced func() error) *bed {
 const crowdWriters = 1000
 
 // TestAppend_Crowd checks that each of very many writers is acknowledged only for durable records, and that a
-// reader which waits among them is woken too.
+// reader which waits among them is woken too. Only on few cores are the writers woken in steps.
 func TestAppend_Crowd(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
+	appendInCrowd(t, true)
+	runtime.GOMAXPROCS(64)
+	appendInCrowd(t, false)
+}
+
+func appendInCrowd(t *testing.T, inSteps bool) {
 	synctest.Test(t, func(t *testing.T) {
 		const appends = 5
 		b := crowdedBed(t, func() error { return nil })
@@ -62,7 +69,7 @@ func TestAppend_Crowd(t *testing.T) {
 			})
 		}
 		all.Wait()
-		if got := len(b.read(0, ReadOptions{})); got != 1+crowdWriters*appends || yields.Load() == 0 {
+		if got := len(b.read(0, ReadOptions{})); got != 1+crowdWriters*appends || (yields.Load() > 0) != inSteps {
 			t.Errorf("the log has %d batches, and the waiters were woken in %d steps", got, yields.Load())
 		}
 	})

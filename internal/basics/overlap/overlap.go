@@ -115,6 +115,9 @@ func (g *Gate) decide() {
 
 func (g *Gate) isForced() bool { return g.Always || forced.Load() }
 
+// IsSlow reports whether the recent flushes were so slow that overlapping them pays.
+func (g *Gate) IsSlow() bool { return g.base >= slow }
+
 // Depth returns the number of flushes that may be in flight.
 func (g *Gate) Depth() int {
 	switch {

@@ -2,6 +2,7 @@ package wal
 
 import (
 	"errors"
+	"runtime"
 	"sync"
 	"time"
 
@@ -45,8 +46,9 @@ func BatchMax(journalBytes int64) int64 { return journal.BatchMax(journalBytes) 
 // file is created when the first append needs it. All methods are safe for concurrent use. A
 // nil Manager has no files.
 type Manager struct {
-	o    Options
-	pool *buffer.Pool
+	o     Options
+	cores int // when the store was opened, as for its other goroutines
+	pool  *buffer.Pool
 
 	mu       sync.Mutex // held while a file is created
 	journal  *journal.Journal
@@ -57,7 +59,7 @@ type Manager struct {
 
 // NewManager returns a Manager without files.
 func NewManager(o Options) *Manager {
-	return &Manager{o: o, pool: buffer.NewPool(o.MemoryBytes)}
+	return &Manager{o: o, cores: runtime.GOMAXPROCS(0), pool: buffer.NewPool(o.MemoryBytes)}
 }
 
 // Journal returns the commit journal, or nil if it is not running.
@@ -79,7 +81,10 @@ func (m *Manager) StartJournal(store [16]byte, inUse func() error) error {
 	if m.journal != nil {
 		return nil
 	}
-	j, err := journal.Start(journal.Options{FS: m.o.FS, Dir: m.o.Dir, Store: store, Bytes: m.o.JournalBytes, Delay: m.o.Delay, Manual: m.o.Manual, Full: m.o.Full, Commit: m.o.Commit})
+	j, err := journal.Start(journal.Options{
+		FS: m.o.FS, Dir: m.o.Dir, Store: store, Bytes: m.o.JournalBytes, Delay: m.o.Delay,
+		Cores: m.cores, Manual: m.o.Manual, Full: m.o.Full, Commit: m.o.Commit,
+	})
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"os"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -56,6 +57,7 @@ type childOptions struct {
 	OpenSegmentsMax                      int
 	ShareBytes                           int64        // for journal.ForceShareBytes, in a child only
 	Overlap                              bool         // for overlap.Force, in a child only
+	CutBytes                             int64        // for journal.ForceCutBytes, in a child only
 	Wrapping                             rig.Wrapping // of the file system
 	Bulk                                 bool         // the child also appends bulk data, and all its topics have fsync durability
 }
@@ -72,6 +74,7 @@ func drawOptions(random *rand.Rand) childOptions {
 	o.MemoryBytes, o.JournalBytes, o.TailBytes = pick(littleMemory, 0), pick(64<<10, 256<<10, 1<<20, 0), pick(256<<10, 1<<20, 0)
 	seed := random.Uint64()
 	o.ShareBytes, o.Overlap = rig.ShareBytes(seed), rig.Overlaps(seed)
+	o.CutBytes = rig.CutBytes(seed)
 	return o
 }
 
@@ -179,8 +182,7 @@ func (c *child) run(ctx context.Context) error {
 		c.last[stream{s.Writer, s.At}] = stored{s.N, s.Base}
 	}
 	fmt.Println(saysOpening)
-	journal.ForceShareBytes(c.Options.ShareBytes)
-	overlap.Force(c.Options.Overlap)
+	c.Options.force()
 	o := c.Options.store()
 	if c.Moment == afterHang {
 		o.FS = faultfs.New(o.FS, faultfs.Plan{Hook: c.progress.hook})
@@ -334,5 +336,15 @@ func (c *child) deleteAll(ctx context.Context, at int) error {
 		if start > f.LogStart {
 			c.progress.deleted.Store(true)
 		}
+	}
+}
+
+// force applies the options that hold for the whole process of a child.
+func (o childOptions) force() {
+	journal.ForceShareBytes(o.ShareBytes)
+	journal.ForceCutBytes(o.CutBytes)
+	overlap.Force(o.Overlap)
+	if o.CutBytes > 0 {
+		runtime.GOMAXPROCS(rig.ManyCores)
 	}
 }

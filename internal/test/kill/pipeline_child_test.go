@@ -11,8 +11,6 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/basics/overlap"
-	"github.com/oncelog/oncelog/internal/partition/wal/journal"
 	"github.com/oncelog/oncelog/internal/test/pipeline"
 )
 
@@ -43,8 +41,7 @@ func runPipeline(ctx context.Context, encoded []byte) error {
 		return err
 	}
 	fmt.Println(saysOpening)
-	journal.ForceShareBytes(o.Options.ShareBytes)
-	overlap.Force(o.Options.Overlap)
+	o.Options.force()
 	store, err := oncelog.Open(o.Dir, o.Options.over(options))
 	if err != nil {
 		return err

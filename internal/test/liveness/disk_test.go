@@ -66,6 +66,7 @@ func newDisk(seed uint64) *disk {
 	mem := vfs.NewMem()
 	mem.SetDirect(rig.ShareBytes(seed))
 	mem.SetSlow(rig.Overlaps(seed))
+	mem.SetCut(rig.CutBytes(seed))
 	d := &disk{}
 	d.fs = faultfs.New(mem, faultfs.Plan{Hook: d.before})
 	return d

@@ -8,7 +8,9 @@ const (
 	FlightUnsynced Bug = "run in flight not synced"
 	// FlightRoomIgnored: a run in flight for which the disk had no space counts as written.
 	FlightRoomIgnored Bug = "run in flight without room counted"
+	// CutUnsynced: the runs into which a backlog is cut on many cores are reported without their syncs.
+	CutUnsynced Bug = "run of a backlog not synced"
 )
 
 // Flights lists these bugs.
-var Flights = []Bug{FlightsProven, FlightUnsynced, FlightRoomIgnored}
+var Flights = []Bug{FlightsProven, FlightUnsynced, FlightRoomIgnored, CutUnsynced}

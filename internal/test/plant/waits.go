@@ -20,10 +20,12 @@ const (
 	TruncationUnseen Bug = "truncation during Await ignored"
 	// EarlierTruncationUnseen: Await waits for records that were truncated before the call.
 	EarlierTruncationUnseen Bug = "truncation before Await ignored"
+	// LateWakeLost: on many cores, the waiters of a run are not woken if later runs are in flight.
+	LateWakeLost Bug = "wake-up after the unlock lost"
 )
 
 // Waits lists these bugs.
 var Waits = []Bug{
 	SubscribedLate, JobDropped, ManualJobDropped, ReclaimedOnce, HeaderFullIgnored, FlushLockSilent, StartSilent,
-	TruncationUnseen, EarlierTruncationUnseen,
+	TruncationUnseen, EarlierTruncationUnseen, LateWakeLost,
 }

@@ -180,6 +180,7 @@ func (h *history) setUp() {
 	mem := vfs.NewMem()
 	mem.SetDirect(rig.ShareBytes(h.seed))
 	mem.SetSlow(rig.Overlaps(h.seed))
+	mem.SetCut(rig.CutBytes(h.seed))
 	h.newDisk(mem)
 	h.tracef("level %v, direct %v, input %v, output %v, queue %+v", h.options.Durability, h.options.Direct, in.Durability, out.Durability, h.queueOptions)
 }

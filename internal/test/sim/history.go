@@ -124,6 +124,7 @@ func newHistory(seed uint64, keep bool) *history {
 		s.replicated = seed%4 == 1
 	}
 	s.shareBytes, s.overlaps = rig.ShareBytes(seed), rig.Overlaps(seed)
+	s.cutBytes = rig.CutBytes(seed)
 	if seed%bulkOneIn == bulkOneIn-1 && !s.compacting {
 		s.useBulk()
 	}
@@ -136,6 +137,7 @@ func (h *history) use(s setup) {
 	h.setup, h.topics, h.bare = s, nil, s.bare
 	h.disk.Mem.SetDirect(s.shareBytes)
 	h.disk.Mem.SetSlow(s.overlaps)
+	h.disk.Mem.SetCut(s.cutBytes)
 	h.open = storeOpener(s)
 	if s.bare {
 		h.openBare()

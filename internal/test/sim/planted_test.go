@@ -37,6 +37,7 @@ var plantedSetups = map[plant.Bug]func(s *setup) bool{
 	plant.ShareNameUnsynced:   (*setup).sharing,
 	plant.ShareFailureIgnored: (*setup).sharing,
 	plant.FlightsProven:       (*setup).overlapping,
+	plant.CutUnsynced:         (*setup).cutting,
 	plant.FlightUnsynced:      (*setup).overlapping,
 	plant.FlightRoomIgnored:   (*setup).overlapping,
 	plant.AcknowledgedBefore:  nil,
@@ -49,6 +50,9 @@ func (s *setup) sharing() bool { return s.journaled() && s.shareBytes > 0 }
 
 // overlapping reports whether runs of the journal overlap.
 func (s *setup) overlapping() bool { return s.journaled() && s.overlaps }
+
+// cutting reports whether the journal cuts a backlog into runs, and has no other reason to overlap them.
+func (s *setup) cutting() bool { return s.journaled() && s.cutBytes > 0 && !s.overlaps }
 
 // plantedHarms has what must be reported of a bug that could be noticed by a lesser harm.
 var plantedHarms = map[plant.Bug]string{

@@ -19,6 +19,7 @@ type setup struct {
 	memory, journal, tail int64 // bytes
 	shareBytes            int64 // see rig.ShareBytes
 	overlaps              bool  // see rig.Overlaps
+	cutBytes              int64 // see rig.CutBytes
 	cleaner               cleaner.Options
 }
 

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -37,9 +38,28 @@ func init() {
 	rig.OverlapFlag(flag.CommandLine)
 }
 
+// machineCores is the number of processors with which the tests have started.
+var machineCores = runtime.GOMAXPROCS(0)
+
+// forceCores makes the next store run as on many cores, unless cutBytes is 0.
+func forceCores(cutBytes int64) {
+	journal.ForceCutBytes(cutBytes)
+	if cutBytes > 0 {
+		runtime.GOMAXPROCS(rig.ManyCores)
+	} else {
+		runtime.GOMAXPROCS(machineCores)
+	}
+}
+
+// restoreDefaults undoes what the stores of a test have set for the whole process.
+func restoreDefaults() {
+	journal.ForceShareBytes(0)
+	overlap.Force(false)
+	forceCores(0)
+}
+
 func TestStress(t *testing.T) {
-	defer journal.ForceShareBytes(0)
-	defer overlap.Force(false)
+	defer restoreDefaults()
 	t.Run("memory", func(t *testing.T) { stress(t, vfs.NewMem(), "data", *duration) })
 	t.Run("disk", func(t *testing.T) { stress(t, vfs.Machine(), t.TempDir(), *duration) })
 }
@@ -49,8 +69,7 @@ func TestFallbacks(t *testing.T) {
 	if *fallbackTime == 0 {
 		t.Skip("set -stress.fallbacks, or run make stress-fallbacks")
 	}
-	defer journal.ForceShareBytes(0)
-	defer overlap.Force(false)
+	defer restoreDefaults()
 	defer vfs.ForceMissing()
 	without := func(name string, features ...vfs.Feature) {
 		t.Run(name, func(t *testing.T) {
@@ -188,6 +207,7 @@ func (r *run) open(maintenance time.Duration) *oncelog.Store {
 		o.MemoryBytes, o.JournalBytes = 16<<20, 16<<20
 	}
 	overlap.Force(rig.Overlaps(rand.Uint64()))
+	forceCores(rig.CutBytes(rand.Uint64()))
 	if share := rig.ShareBytes(rand.Uint64()); r.mem != nil {
 		r.mem.SetDirect(share)
 	} else {

@@ -173,6 +173,7 @@ func (h *history) setUp() {
 	mem := vfs.NewMem()
 	mem.SetDirect(rig.ShareBytes(h.seed))
 	mem.SetSlow(rig.Overlaps(h.seed))
+	mem.SetCut(rig.CutBytes(h.seed))
 	h.newDisk(mem)
 	h.tracef("levels %v, partitions %v", h.levels, h.partitions)
 }

@@ -208,7 +208,7 @@ func TestRead_ForeignRuns(t *testing.T) {
 	w, mem := written(t, 3)
 	c := read(t, mem)
 	right := runHeader{
-		session: c.Session, sequence: w.journal.sequence, chain: w.journal.chain,
+		session: c.Session, sequence: w.journal.sequence, chain: w.journal.chain.sum,
 		pos: w.journal.pos, size: runFixedBytes + frameHeaderBytes, frames: 1,
 	}
 	frame := Frame{Kind: KindTruncation, First: 7, Next: 7}

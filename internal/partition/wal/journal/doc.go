@@ -58,11 +58,11 @@
 //
 // # Flushing
 //
-// See Journal. Lock order: flushMu, then queue.mu, which is a leaf. Members are called with
-// flushMu held.
+// See Journal. Lock order: flushMu, then queue.mu or chain.mu, which are leaves. Members are called
+// with flushMu held, except for Wake.
 //
 // The journal has one goroutine, which flushes when no caller does. Temporary ones write large portions and
-// overlapping runs, and initialize a new file.
+// runs in flight, and initialize a new file.
 //
 // The reasons for the design are in journal.md and write-once.md in docs/internals/decisions.
 package journal

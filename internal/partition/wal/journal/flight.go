@@ -13,8 +13,8 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
-// flight is a run that becomes durable on a goroutine of its own, while later runs may start. Flights
-// are reused. From launch until the token is in ended, only that goroutine uses the flight.
+// flight is a run that is encoded and becomes durable on a goroutine of its own, while later runs may start. Flights
+// are reused. From launch until the token is in ended, the flusher uses only began.
 type flight struct {
 	entries []entry
 	header  runHeader     // without a file, only size and behind are set
@@ -23,10 +23,11 @@ type flight struct {
 	took    time.Duration
 	err     error
 
-	// writer has a descriptor of its own, because Linux reports a failed write-back only once for each
+	// Each flight has a descriptor of its own, because Linux reports a failed write-back only once for each
 	// descriptor. The sync of a later run could otherwise take the error of this one.
-	writer *runWriter
-	wait   func() error // takes the place of the writer in a journal without a file
+	file   vfs.File
+	buffer []byte       // in which the run is gathered
+	wait   func() error // takes the place of the file in a journal without one
 
 	ended chan struct{} // one token
 	fly   func()        // the function of the goroutine, so that starting it allocates nothing
@@ -37,9 +38,10 @@ type flights struct {
 	gate  overlap.Gate
 	list  []*flight // oldest first, all in the current half
 	spare []*flight
-	// alone is set if the next run must be written by the flusher itself: after a large run, because bulk
-	// data gains more from large runs than from overlap, and after a write that has to be repeated.
-	alone bool
+	// afterBulk is set after a large run. On a slow disk, bulk data gains more from large runs than from overlap.
+	afterBulk bool
+	// repeats is set after a write that has to be repeated. The flusher does that itself, and deals with the error.
+	repeats bool
 	// unproven is set while the last run that was written does not prove all runs before it, or has
 	// references. The journal's goroutine reads it without the lock.
 	unproven atomic.Bool
@@ -67,8 +69,11 @@ func (j *Journal) isBusy() bool {
 	if n == 0 {
 		return false
 	}
-	if n >= f.gate.Depth() {
+	if !j.admits(j.admission()) {
 		return true
+	}
+	if j.cuts() {
+		return false
 	}
 	gap := f.gate.Gap(n)
 	if gap == 0 {
@@ -81,9 +86,9 @@ func (j *Journal) isBusy() bool {
 	return left > 0
 }
 
-// overlaps reports whether runs should become flights, and lets the publishers know.
+// overlaps reports whether even single small runs should become flights, and lets the publishers know.
 func (j *Journal) overlaps() bool {
-	on := j.flights.gate.Depth() > 1 && !j.flights.alone
+	on := j.flights.gate.Depth() > 1 && !j.flights.afterBulk && !j.flights.repeats
 	if j.eager.Load() != on {
 		j.eager.Store(on)
 	}
@@ -107,14 +112,14 @@ func (j *Journal) nextFlight() *flight {
 	return j.flights.spare[len(j.flights.spare)-1]
 }
 
-// mayLaunch reports whether a run of this size can be written as a flight, and opens its descriptor.
+// mayLaunch reports whether a run should and can be written as a flight, and opens its descriptor.
 // Larger runs and the filler write through the page cache, which a direct write must not meet.
-func (j *Journal) mayLaunch(size int64) bool {
-	if !j.overlaps() || !vfs.SyncErrorsReachAll || j.filler != nil || padded(size) > gatherBufferBytes || !j.fitsHalf(padded(size)) {
+func (j *Journal) mayLaunch(run []entry, size int64) bool {
+	if !j.gainsFromFlight(run) || !vfs.SyncErrorsReachAll || j.filler != nil || !fitsBuffer(size) || !j.fitsHalf(padded(size)) {
 		return false
 	}
 	f := j.nextFlight()
-	if f.writer != nil {
+	if f.file != nil {
 		return true
 	}
 	var file vfs.File
@@ -126,22 +131,26 @@ func (j *Journal) mayLaunch(size int64) bool {
 	if file == nil { // no descriptor is free, and the flusher needs none
 		return false
 	}
-	f.writer = newRunWriter(vfs.Overlap(file))
+	f.file, f.buffer = vfs.Overlap(file), newGatherBuffer()
 	return true
 }
 
-// launchWrite encodes a run at j.pos and starts its flight. mayLaunch has allowed that.
-func (j *Journal) launchWrite(run []entry, size int64) bool {
+// gainsFromFlight reports whether a run is better written by a flight than by the flusher.
+func (j *Journal) gainsFromFlight(run []entry) bool {
+	isOnlyRun := len(j.flights.list) == 0 && j.used+len(run) == len(j.pending)
+	if j.cuts() && !isOnlyRun {
+		return true
+	}
+	// Under bulk load, small runs in flight would only keep the next shares from growing.
+	return !j.hasWrittenShares() && j.overlaps()
+}
+
+// launchWrite gives a run its place at j.pos, and starts its flight. mayLaunch has allowed that.
+func (j *Journal) launchWrite(run []entry, size int64) {
 	f := j.nextFlight()
 	f.header = j.nextHeader(run, size)
-	sum, err := j.encode(f.writer, &f.header, run, true)
-	if err != nil {
-		j.failRun(j.sequence, err)
-		return false
-	}
-	j.chain, j.pos, f.encoded = sum, j.pos+padded(size), j.encoded
+	j.pos += padded(size)
 	j.launch(f, run, time.Now())
-	return true
 }
 
 // launch starts the flight that nextFlight has returned.
@@ -158,13 +167,18 @@ func (j *Journal) launch(f *flight, run []entry, began time.Time) {
 		j.workers.Add(1)
 		go f.fly()
 	case j.HasFile(): // the sync follows in land
-		f.err = f.write()
+		f.err = f.write(j.chain)
 	}
 }
 
-// write hands the encoded run to the file.
-func (f *flight) write() error {
-	_, err := f.writer.file.WriteAt(f.writer.buffer, f.header.pos)
+// write encodes the run, and hands it to the file.
+func (f *flight) write(c *chain) error {
+	b := gather(f.buffer, f.entries, f.header.size)
+	f.header.chain = c.await(f.header.sequence)
+	began := time.Now()
+	c.pass(f.header.sequence+1, seal(b, &f.header))
+	f.encoded = time.Since(began)
+	_, err := f.file.WriteAt(b, f.header.pos)
 	if vfs.IsFull(err) || errors.Is(err, syscall.EINVAL) {
 		return errRepeat
 	}
@@ -177,10 +191,10 @@ func (j *Journal) finish(f *flight) {
 		f.err = f.wait()
 	} else if j.HasFile() {
 		if !j.o.Manual {
-			f.err = f.write()
+			f.err = f.write(j.chain)
 		}
 		if f.err == nil {
-			f.err = f.writer.file.Datasync()
+			f.err = f.file.Datasync()
 			j.pace.Flushed(f.began)
 		}
 	}
@@ -243,8 +257,10 @@ func (j *Journal) landEnded() {
 	}
 }
 
+// landAll waits for all flights. The waiters of one do not have to wait for the next, nor for what the caller does.
 func (j *Journal) landAll() {
 	for j.land(true) {
+		j.wakeNow()
 	}
 }
 
@@ -252,6 +268,7 @@ func (j *Journal) landAll() {
 // flights. The next run takes its place in the file. What the later flights have written is not valid
 // after another run, and proves only runs before this one.
 func (j *Journal) rewind(first *flight) {
+	j.wakeNow()
 	entries := slices.Clone(first.entries)
 	for f := j.removeFlight(true); f != nil; f = j.removeFlight(true) {
 		if f.err != nil && f.err != errRepeat {
@@ -266,8 +283,9 @@ func (j *Journal) rewind(first *flight) {
 		return
 	}
 	j.pending, j.used = append(entries, j.pending[j.used:]...), 0
-	j.sequence, j.chain, j.pos = first.header.sequence, first.header.chain, first.header.pos
-	j.flights.alone, j.progress = true, true
+	j.sequence, j.pos = first.header.sequence, first.header.pos
+	j.chain.pass(first.header.sequence, first.header.chain)
+	j.flights.repeats, j.progress = true, true
 	j.flights.unproven.Store(true)
 	j.queue.mu.Lock()
 	defer j.queue.mu.Unlock()
@@ -294,9 +312,9 @@ func (j *Journal) prove() {
 // close closes the descriptors. No run is in flight.
 func (f *flights) close() (err error) {
 	for _, spare := range f.spare {
-		if spare.writer != nil {
-			err = errors.Join(err, spare.writer.file.Close())
-			spare.writer = nil
+		if spare.file != nil {
+			err = errors.Join(err, spare.file.Close())
+			spare.file, spare.buffer = nil, nil
 		}
 	}
 	return err
@@ -305,16 +323,20 @@ func (f *flights) close() (err error) {
 // simulatedDepth is the number of runs in flight in a journal without a goroutine.
 const simulatedDepth = 3
 
-// splits reports whether each entry gets a run of its own; see flushSimulated.
+// splits reports whether each entry gets a run of its own, so that a simulation has runs to overlap.
 func (j *Journal) splits() bool { return j.o.Manual && j.overlaps() }
 
-// flushSimulated does the work of flushOne in a journal that has no goroutine and overlaps its runs. It
-// makes a run of each entry, and writes some of them ahead of the syncs. A simulated crash thus finds
+// flushSimulated does the work of flushOne in a journal that has no goroutine and overlaps or cuts its runs. It
+// writes some runs ahead of their syncs. A simulated crash thus finds
 // what it can find after concurrent flights, and a seed still reproduces it.
 func (j *Journal) flushSimulated() bool {
+	depth := simulatedDepth
+	if j.cuts() {
+		depth = overlap.DepthMax
+	}
 	flushed := j.flushRun()
 	for len(j.flights.list) > 0 {
-		if len(j.flights.list) == simulatedDepth || j.used == len(j.pending) || !j.flushRun() {
+		if len(j.flights.list) == depth || j.used == len(j.pending) || !j.flushRun() {
 			j.land(true)
 		}
 	}

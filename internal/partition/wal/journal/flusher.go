@@ -44,6 +44,10 @@ func (j *Journal) TryFlush() bool {
 // waits as after TryFlush. On a fast device the switch of goroutines would cost a single
 // writer up to a third of its rate.
 func (j *Journal) StartFlush(ctx context.Context) bool {
+	// While runs are in flight, flushMu is mostly free. Thousands of waiters must not take it only to learn that.
+	if !j.admits(admission(j.admitted.Load())) {
+		return false
+	}
 	if ctx.Done() == nil || j.o.Manual || j.pace.IsFast() {
 		return j.TryFlush()
 	}
@@ -139,15 +143,23 @@ func (j *Journal) flushEarly() {
 	}
 }
 
-// release lands the flights that have ended, and unlocks flushMu. A flight that ends meanwhile cannot
-// lock it, so release looks once more after unlocking.
+// release lands the flights that have ended, unlocks flushMu, and wakes the waiters of all that has become durable.
+// A flight that ends meanwhile cannot lock flushMu, so release looks once more after unlocking.
 func (j *Journal) release() {
 	for again := true; again; again = j.flights.landable.Load() && j.flushMu.TryLock() {
 		j.landEnded()
+		if a := int32(j.admission()); j.admitted.Load() != a {
+			j.admitted.Store(a)
+		}
 		blocked, progress, full := j.LacksRoom() || j.isBusy(), j.progress, j.full
 		j.progress, j.full = false, false
+		if !j.manyCores {
+			j.wakeNow()
+		}
+		unwoken := j.takeUnwoken()
 		j.flushMu.Unlock()
 		j.handOver(blocked, progress, full)
+		unwoken.wake()
 	}
 }
 
@@ -166,45 +178,51 @@ func (j *Journal) handOver(blocked, progress, full bool) {
 	}
 }
 
-// flushOne makes one run durable, from the front of the queue, or starts its flight. The caller holds
-// flushMu.
+// flushOne makes one run durable, from the front of the queue, or starts as many flights as it can. The caller
+// holds flushMu.
 func (j *Journal) flushOne() bool {
-	if j.splits() {
+	if j.o.Manual && (j.overlaps() || j.cuts()) {
 		return j.flushSimulated()
 	}
-	return j.flushRun()
+	flushed := j.flushRun()
+	for more := flushed; more && len(j.flights.list) > 0 && j.hasBacklog(); {
+		more = j.flushRun()
+	}
+	return flushed
 }
 
+// flushRun makes the next run durable, or starts its flight.
 func (j *Journal) flushRun() bool {
-	if j.isBusy() || !j.collect() {
+	if j.isBusy() || !j.refill() {
 		return false
 	}
 	if !j.HasFile() {
 		return j.commitOne()
-	}
-	if len(j.flights.list) == 0 {
-		j.writeShares()
 	}
 	run, size := j.nextRun()
 	if len(run) == 0 && !j.flights.proofDue {
 		j.clearNoRoom()
 		return false
 	}
-	// Under bulk load, small runs in flight would only keep the next shares from growing.
-	bulk := j.shares.took > 0 && !j.o.Manual
-	if !bulk && j.mayLaunch(size) {
-		return j.launchWrite(run, size)
-	}
-	if len(j.flights.list) > 0 {
-		j.landAll()
-		return j.flushRun() // with what was queued meanwhile
-	}
-	if !j.makeRoom(padded(size)) {
+	if len(j.flights.list) == 0 && !j.makeRoom(padded(size)) {
 		return false
 	}
-	j.flights.alone = true // until the run is written
+	switch {
+	case j.mayLaunch(run, size):
+		j.launchWrite(run, size)
+		return true
+	case len(j.flights.list) == 0:
+		return j.flushAlone(run, size)
+	}
+	j.landAll()
+	return j.flushRun() // with what was queued meanwhile
+}
+
+// flushAlone makes a run durable on the flusher's own goroutine. No run is in flight.
+func (j *Journal) flushAlone(run []entry, size int64) bool {
 	switch err := j.write(run, size); {
 	case errors.Is(err, errNoRoom):
+		j.flights.repeats = true
 		j.stallNoRoom()
 		return false
 	case err != nil:
@@ -212,12 +230,28 @@ func (j *Journal) flushRun() bool {
 		return false
 	}
 	j.clearNoRoom()
-	j.flights.alone = padded(size) > gatherBufferBytes || bulk
+	j.flights.repeats = false
+	j.flights.afterBulk = !fitsBuffer(size) || j.hasWrittenShares()
 	j.erasure.overwritten(j.current, &j.halves[j.current], j.pos)
 	j.take(run)
 	j.markDurable(run, size, j.encoded)
 	if j.flights.unproven.Load() {
 		j.startDelay() // see prove
+	}
+	return true
+}
+
+// refill prepares the pending entries for the next run, and returns false if the journal has failed or is closed.
+// A backlog is cut to its end first. Meanwhile the shares of the queued entries can grow.
+func (j *Journal) refill() bool {
+	if j.hasBacklog() {
+		return j.Err() == nil
+	}
+	if !j.collect() {
+		return false
+	}
+	if len(j.flights.list) == 0 || j.cuts() {
+		j.writeShares()
 	}
 	return true
 }
@@ -248,6 +282,7 @@ func (j *Journal) collect() bool {
 		q.entries = q.entries[:0]
 	}
 	q.bytes = 0
+	q.noteSizeLocked()
 	q.takeAskedLocked() // now, so that it does not cover what comes during this flush
 	q.arrived.Store(0)
 	return true
@@ -263,16 +298,20 @@ const (
 // crowd is the number of waiters above which a journal is crowded.
 const crowd = 256
 
-// IsCrowded reports whether so many goroutines wait that running all of them takes longer than a flush. The
+// isCrowded reports whether so many goroutines wait that running all of them takes longer than a flush. The
 // flusher then does not yield to them, because the disk would be idle meanwhile.
-func (j *Journal) IsCrowded() bool { return j.queue.waiters.Load() > crowd }
+func (j *Journal) isCrowded() bool { return j.queue.waiters.Load() > crowd }
+
+// WakesInSteps reports whether members should wake their waiters a few at a time. On few cores, a crowd that is
+// woken at once takes the processors from the flusher.
+func (j *Journal) WakesInSteps() bool { return !j.manyCores && j.isCrowded() }
 
 // yieldToWoken yields until the waiters that the last flush woke have run. Most of them append again at
 // once, and a larger run costs little more. They have run when all remaining waiters came after
 // that flush began, so the flusher does not wait for a writer that has stopped appending.
 func (j *Journal) yieldToWoken() {
 	q := &j.queue
-	if q.waiters.Load() <= 1 || j.IsCrowded() {
+	if q.waiters.Load() <= 1 || j.isCrowded() {
 		return
 	}
 	began := time.Now()
@@ -284,23 +323,10 @@ func (j *Journal) yieldToWoken() {
 	}
 }
 
-// nextRun returns the entries of the next run, and its size.
-func (j *Journal) nextRun() ([]entry, int64) {
-	size := int64(runFixedBytes)
-	for i := range j.pending {
-		more := j.pending[i].runBytes()
-		if size+more > j.runMax || i > 0 && j.splits() {
-			return j.pending[:i], size
-		}
-		size += more
-	}
-	return j.pending, size
-}
-
 // take records that a run has its sequence number, and that its entries are no longer pending.
 func (j *Journal) take(run []entry) {
 	j.sequence++
-	j.used = len(run)
+	j.used += len(run)
 }
 
 // advanceLocked updates the tickets of the queue. The caller holds flushMu and queue.mu.
@@ -316,7 +342,7 @@ func (j *Journal) advanceLocked() {
 	}
 }
 
-// markDurable reports a durable run to the members and waiters.
+// markDurable reports a durable run to the members. Their waiters are woken later; see wakeList.
 func (j *Journal) markDurable(run []entry, size int64, encoded time.Duration) {
 	began := time.Now()
 	current := &j.halves[j.current]
@@ -332,13 +358,7 @@ func (j *Journal) markDurable(run []entry, size int64, encoded time.Duration) {
 		last := i+1 == len(run) || run[i+1].handle != e.handle || run[i+1].frame.Kind == KindTruncation
 		if e.frame.Kind != KindTruncation && last {
 			e.handle.member.Durable(e.frame.Segment, e.frame.Pos+e.frame.Length, e.frame.Next)
-			e.handle.moved = true
-		}
-	}
-	for i := range run {
-		if h := run[i].handle; h.moved {
-			h.moved = false
-			h.member.Wake()
+			j.wakeLater(e.handle)
 		}
 	}
 	j.progress = true
@@ -366,6 +386,7 @@ func (j *Journal) removeLocked(keep func(*entry) bool) {
 	for i := range j.queue.entries {
 		j.queue.bytes += j.queue.entries[i].frame.dataBytes()
 	}
+	j.queue.noteSizeLocked()
 	j.queue.advanceLocked(nil, j.pending)
 	j.lacksRoom.Store(false)
 	j.progress = true
@@ -395,6 +416,10 @@ func (j *Journal) failRun(sequence uint64, cause error) {
 // fail ends the journal with an error, and reports it to all members. The caller holds
 // flushMu.
 func (j *Journal) fail(op string, cause error) error {
+	// The members may reuse their memory after Fail, so no flight may still be copying from it.
+	if j.HasFile() {
+		j.chain.await(j.sequence)
+	}
 	err := fmt.Errorf("%w: %s: %w", ErrFailed, op, cause)
 	j.queue.mu.Lock()
 	first := j.queue.failLocked(err)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 )
 
 // half is the state of one of the two halves of the file. The zero value is a free half.
@@ -22,7 +23,7 @@ type Mark uint64
 func (j *Journal) enter(i int) {
 	j.current = i
 	j.pos, _ = j.header.half(i)
-	j.halves[i] = half{sequence: j.sequence, chain: j.chain, handles: j.halves[i].handles[:0]}
+	j.halves[i] = half{sequence: j.sequence, chain: j.chain.await(j.sequence), handles: j.halves[i].handles[:0]}
 }
 
 // fitsHalf reports whether a run of size bytes fits into the current half.
@@ -138,12 +139,16 @@ func (j *Journal) Free(m Mark) error {
 	next := j.header
 	next.write++
 	next.first, next.sequence, next.chain = uint32(j.current), j.halves[j.current].sequence, j.halves[j.current].chain
+	began := time.Now()
 	if err := writeHeader(j.file, &next, journalMagic, 0); errors.Is(err, errNoRoom) {
 		return fmt.Errorf("free half of the journal: %w", err) // the old header and the new one are both true; the next call writes it again
 	} else if err != nil {
 		return j.fail("write the header", err)
 	}
 	j.header = next
+	if j.cutBytes > 0 { // Under heavy load there is no other small flush that could show that the disk is fast again.
+		j.sample(blockBytes, time.Since(began)/2, 0) // for each copy of the header
+	}
 	for _, h := range j.halves[old].handles {
 		h.in[old] = false
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/wait"
 )
 
-// Member is a log, as the journal uses it. The flusher makes all calls, with flushMu held, so
+// Member is a log, as the journal uses it. The calls come from the flusher, which may hold flushMu, so
 // a member may only store values and wake waiters: it must not block or call the journal.
 type Member interface {
 	// Durable reports that the log is durable below offset next, which is byte pos of a
@@ -17,8 +17,9 @@ type Member interface {
 	// caller that sees one append as durable finds that everything published before it is known
 	// to be durable, in any log.
 	Durable(segment, pos, next int64)
-	// Wake is called once for each member of a run, after all calls of Durable for that run. A
-	// run can have an entry for each waiter, so waking in Durable would take quadratic time.
+	// Wake is called for each member of a run, after all calls of Durable for that run. A
+	// run can have an entry for each waiter, so waking in Durable would take quadratic time. It may be
+	// called without flushMu, and so at the same time as any other method, and even shortly after Leave.
 	Wake()
 	// OutOfSpace reports that the journal has run out of space; see Journal.IsOutOfSpace.
 	OutOfSpace()
@@ -41,7 +42,7 @@ type Handle struct {
 
 	// Guarded by flushMu.
 	in    [2]bool // whether it has frames in each half
-	moved bool    // Durable was called for the current run, and Wake was not
+	moved bool    // it is in Journal.unwoken
 	share int     // in shares.group: 1 + the index of its last share; otherwise 0
 }
 
@@ -119,7 +120,8 @@ func (e *entry) cut(offset, segment, pos int64) bool {
 }
 
 // Leave ends the membership. It drops what the log has queued and waits for a flush under way;
-// afterwards the journal neither uses the log's memory nor calls the member. What the journal
+// afterwards the journal neither uses the log's memory nor calls the member, except for a late Wake.
+// What the journal
 // file has of the log stays, and Due still returns the partition: only the caller of Due knows
 // whether the log was synced, was deleted, or must be recovered from there.
 func (h *Handle) Leave() {

@@ -26,15 +26,17 @@ import (
 // No wake-up is lost. A waiter asks to raise wanted (1), reads its frontier (2) and tries to lock
 // flushMu (3). If (3) fails, the holder has yet to unlock and then to check wanted (4). (1) is
 // before (3), (3) before the unlock, and that before (4), so (4) sees wanted. If the holder's
-// run had the waiter's entry, Durable and Wake were called before the unlock: the waiter saw the
+// run had the waiter's entry, Durable is called before Wake: the waiter saw the
 // frontier at (2), or had registered with its log before and is woken by Wake. Otherwise
 // begun is below wanted at (4), unless the entry is in flight, and the holder leaves a token for the goroutine. That takes
 // the token and tries to lock flushMu; if it fails there is another holder, for which the
-// same argument holds.
+// same argument holds. A waiter skips (3) if admitted says that its run could not start. Runs are in flight
+// then, and the release that lands them changes admitted before its (4).
 //
-// Overlap. While flushes are slow (package overlap), the flusher only encodes a small run, and a
-// flight writes and syncs it without flushMu. The flight's goroutine then sets landable and tries
-// to lock flushMu, so that its own release or that of the holder reports the flights that have ended,
+// Flights. The flusher can leave a run to a flight after giving it its sequence and its place. The flight copies,
+// hashes, writes and syncs the run without flushMu. The flusher does so with small runs while flushes are slow (package
+// overlap), and with the runs of a backlog on a fast disk with many cores (cuts). The flight's goroutine then sets
+// landable and tries to lock flushMu, so that its own release or that of the holder reports the flights that have ended,
 // oldest first. A flush that is wanted while no further flight may start is left to that release, or to
 // the timer paced. Whatever else changes the file or the pending entries first waits for all flights
 // (lockIdle).
@@ -57,13 +59,19 @@ type Journal struct {
 	session  uint64
 	batchMax int64
 	runMax   int64
+	chain    *chain
+
+	// Set by followCores.
+	manyCores bool
+	cutBytes  int64 // the size at which the runs of a backlog are full; 0: no backlog is cut
 
 	queue   queue
 	members map[*Handle]struct{} // guarded by queue.mu
 
-	changed    wait.Signal // see Changed
-	outOfSpace atomic.Bool // see IsOutOfSpace; written with flushMu held
-	lacksRoom  atomic.Bool // see LacksRoom; likewise
+	changed    wait.Signal  // see Changed
+	outOfSpace atomic.Bool  // see IsOutOfSpace; written with flushMu held
+	lacksRoom  atomic.Bool  // see LacksRoom; likewise
+	admitted   atomic.Int32 // the admission at the last release; likewise
 
 	flushMu sync.Mutex // being the flusher; guards all below. Only release unlocks it
 	closed  bool
@@ -74,11 +82,11 @@ type Journal struct {
 	encoded time.Duration // time for encoding the current run
 	shares  shares
 	flights flights
+	unwoken *wakeList
 	// Where the next run goes.
 	current  int // half
 	pos      int64
 	sequence uint64
-	chain    uint64
 	halves   [2]half
 	erasure  erasure
 	noRoom   bool // on the device; see stallNoRoom
@@ -114,7 +122,7 @@ func Start(o Options) (*Journal, error) {
 		o: o, file: file, session: h.session, batchMax: BatchMax(o.Bytes), runMax: runMax(h.halfBytes),
 		members: make(map[*Handle]struct{}),
 		header:  h, writer: newRunWriter(file),
-		sequence: h.sequence, chain: h.chain,
+		sequence: h.sequence, chain: newChain(h.sequence, h.chain),
 		kicked: make(chan struct{}, 1), stop: make(chan struct{}),
 	}
 	j.flushHeld = func() {
@@ -141,6 +149,9 @@ func Start(o Options) (*Journal, error) {
 		if j.HasFile() {
 			j.writer.direct = vfs.OpenDirect(o.FS, filepath.Join(o.Dir, Name))
 		}
+	}
+	j.followCores()
+	if !o.Manual {
 		j.delay, j.paced = time.NewTimer(o.Delay), time.NewTimer(o.Delay)
 		j.workers.Go(j.work)
 	}
@@ -229,8 +240,8 @@ type Stats struct {
 	Referred int64 // bytes of shares that were synced in their segments instead
 	Stalls   int64 // flushes that met no room
 	Freed    int64 // halves
-	// Serial is the time that the flusher has spent on encoding runs for the file and on waking their
-	// waiters. It leaves out the last write of each run, the syncs, and the writes of shares.
+	// Serial is the time of the steps that take one run at a time: encoding it, or only hashing it in a flight,
+	// and moving its frontiers. It leaves out the last write of each run, the syncs, and the writes of shares.
 	Serial time.Duration
 	// Queued entries wait for a flush now, with QueuedBytes.
 	Queued, QueuedBytes int64

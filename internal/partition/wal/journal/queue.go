@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"math"
 	"sync"
 	"sync/atomic"
 
@@ -23,6 +24,10 @@ func (e *entry) runBytes() int64 { return frameHeaderBytes + e.frame.dataBytes()
 // queue has what was published and is in no run yet, in the order of publishing. It needs no
 // limit of its own: its bytes are in the memory of write buffers, which is bounded.
 type queue struct {
+	// Set by setLimits.
+	mergedMax int64 // bytes up to which entries are merged
+	fullBytes int64 // of a full run; see Journal.cutBytes
+
 	mu      sync.Mutex // a leaf; guards all below
 	entries []entry    // not yet taken by the flusher
 	bytes   int64      // of data in entries
@@ -37,9 +42,29 @@ type queue struct {
 	// asked stands for a call of want by a waiter, which so takes no lock. See takeAskedLocked.
 	asked atomic.Bool
 
+	// hasFullRun is set when entries reach fullBytes. It is written with mu held, and decides only when a run starts.
+	hasFullRun atomic.Bool
+
 	// Not guarded: they decide only how long the flusher yields; see yieldToWoken.
 	waiters atomic.Int32
 	arrived atomic.Int32 // waiters that came since the flusher last took the entries
+}
+
+// setLimits prepares the queue for a journal whose runs are full at cutBytes, unless that is 0. A run ends between
+// two entries, so a backlog can be cut only if its entries are small enough.
+func (q *queue) setLimits(batchMax, cutBytes int64) {
+	q.mergedMax, q.fullBytes = batchMax, math.MaxInt64
+	if cutBytes > 0 {
+		q.mergedMax, q.fullBytes = min(batchMax, cutBytes/2), cutBytes
+	}
+}
+
+// noteSizeLocked updates hasFullRun after the entries have changed.
+func (q *queue) noteSizeLocked() {
+	full := q.bytes+int64(len(q.entries))*frameHeaderBytes >= q.fullBytes
+	if q.hasFullRun.Load() != full {
+		q.hasFullRun.Store(full)
+	}
 }
 
 // putResult is what publishing has to do for the journal's goroutine.
@@ -65,13 +90,14 @@ func (q *queue) put(h *Handle, f *Frame, data []byte) (putResult, int64) {
 	n := len(q.entries)
 	before := q.bytes
 	q.bytes += f.dataBytes()
-	if n == 0 || !q.entries[n-1].merge(h, f, data, h.journal.batchMax) {
+	if n == 0 || !q.entries[n-1].merge(h, f, data, q.mergedMax) {
 		q.last++
 		q.entries = append(q.entries, entry{})
 		e := &q.entries[n] // A literal would be built on the stack first, and then copied.
 		e.frame = *f
 		e.handle, e.data, e.ticket = h, data, q.last
 	}
+	q.noteSizeLocked()
 	s := putQuiet
 	switch {
 	case before < FlushBytes && q.bytes >= FlushBytes:

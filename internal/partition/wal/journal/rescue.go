@@ -89,7 +89,7 @@ func (r *rescuer) next(frames []RescueFrame) (int, error) {
 	}
 	h := r.run
 	h.size, h.frames = size, uint32(n)
-	if err := r.writer.begin(&h, false); err != nil {
+	if err := r.writer.begin(&h); err != nil {
 		return 0, err
 	}
 	for i := range frames[:n] {
@@ -104,7 +104,7 @@ func (r *rescuer) next(frames []RescueFrame) (int, error) {
 	}
 	sum, err := r.writer.end(&h)
 	if err == nil {
-		err = r.writer.send()
+		err = r.writer.flush()
 	}
 	r.run.pos = r.writer.pos
 	r.run.sequence, r.run.chain = h.sequence+1, sum

@@ -33,6 +33,8 @@ const (
 	// shareJoinDivisor divides shares.bytesMin for a share that joins a large one. The run waits for a
 	// round of syncs anyway, so one more in parallel costs little.
 	shareJoinDivisor = 4
+	// shareLoweredDivisor divides shares.bytesMin for the least size to which lowered reduces it.
+	shareLoweredDivisor = 4
 )
 
 // shareBytesForced replaces shareBytesDefault if it is not 0.
@@ -78,8 +80,8 @@ type shares struct {
 // write makes the large shares durable in their segments. It returns the entries with references in
 // place of their bytes, and the number of those bytes. Every segment is synced by itself before the
 // run is written, because a sync of the journal says nothing about another file.
-func (s *shares) write(pending []entry) (_ []entry, referred int64) {
-	if s.took = 0; !s.findLarge(pending) {
+func (s *shares) write(pending []entry, lowered int64) (_ []entry, referred int64) {
+	if s.took = 0; !s.findLarge(pending, lowered) {
 		return pending, 0
 	}
 	began := time.Now()
@@ -111,7 +113,9 @@ func (s *shares) write(pending []entry) (_ []entry, referred int64) {
 }
 
 // findLarge sets s.large to the large shares and those that join them, and reports whether there are any.
-func (s *shares) findLarge(pending []entry) bool {
+// Shares count as large from the size lowered on, if they are enough for a whole round of parallel syncs. For fewer
+// of them, the additional round would cost the run more than it saves.
+func (s *shares) findLarge(pending []entry, lowered int64) bool {
 	var total int64
 	for i := 0; i < len(pending) && total < s.bytesMin; i++ {
 		total += pending[i].frame.dataBytes()
@@ -120,19 +124,29 @@ func (s *shares) findLarge(pending []entry) bool {
 		return false
 	}
 	s.group(pending)
-	s.large = s.large[:0]
-	for i := range s.list {
-		if sh := &s.list[i]; sh.to-sh.from >= s.bytesMin && s.hasFewBatches(sh, pending) {
-			s.large = append(s.large, sh)
-		}
+	least := lowered
+	s.selectFrom(least, pending)
+	if least < s.bytesMin && len(s.large) <= shareWritersMax {
+		least = s.bytesMin
+		s.selectFrom(least, pending)
 	}
 	for i := 0; i < len(s.list) && 0 < len(s.large) && len(s.large) < shareWritersMax; i++ {
 		sh := &s.list[i]
-		if n := sh.to - sh.from; s.bytesMin/shareJoinDivisor <= n && n < s.bytesMin && s.hasFewBatches(sh, pending) {
+		if n := sh.to - sh.from; least/shareJoinDivisor <= n && n < least && s.hasFewBatches(sh, pending) {
 			s.large = append(s.large, sh)
 		}
 	}
 	return len(s.large) > 0
+}
+
+// selectFrom sets s.large to the shares that have at least so many bytes, and few batches.
+func (s *shares) selectFrom(least int64, pending []entry) {
+	s.large = s.large[:0]
+	for i := range s.list {
+		if sh := &s.list[i]; sh.to-sh.from >= least && s.hasFewBatches(sh, pending) {
+			s.large = append(s.large, sh)
+		}
+	}
 }
 
 // group sets s.list to the shares of the pending entries.
@@ -206,13 +220,26 @@ func (e *entry) appendReferences(list []entry) []entry {
 
 // writeShares replaces the large shares of the pending entries by references. The caller holds flushMu.
 func (j *Journal) writeShares() {
-	if j.LacksRoom() { // only Free and removals may make a run fit again, because they wake the goroutine
+	if !j.HasFile() || j.LacksRoom() { // only Free and removals may make a run fit again, because they wake the goroutine
 		return
 	}
 	var referred int64
-	if j.pending, referred = j.shares.write(j.pending); referred > 0 {
+	if j.pending, referred = j.shares.write(j.pending, j.loweredShareBytes()); referred > 0 {
 		j.queue.mu.Lock()
 		j.queue.stats.Referred += referred
 		j.queue.mu.Unlock()
 	}
 }
+
+// loweredShareBytes returns the size from which writing a share once pays under bulk load. Each checkpoint syncs
+// every partition that has bytes in a half of the journal. With many of them, such a sync covers little more than
+// one share, so the second copy saves few syncs.
+func (j *Journal) loweredShareBytes() int64 {
+	busy := max(len(j.halves[0].handles), len(j.halves[1].handles), 1)
+	perCheckpoint := j.header.halfBytes / int64(busy)
+	return min(max(perCheckpoint/2, j.shares.bytesMin/shareLoweredDivisor), j.shares.bytesMin)
+}
+
+// hasWrittenShares reports whether shares were written for the pending entries. A simulation ignores that, because
+// it is derived from the time.
+func (j *Journal) hasWrittenShares() bool { return j.shares.took > 0 && !j.o.Manual }

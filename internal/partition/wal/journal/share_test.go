@@ -107,6 +107,47 @@ func TestShares_JoinLargeOne(t *testing.T) {
 	}
 }
 
+// TestShares_SoonerWithManyPartitions checks that shares of a third of the size are written once only if many
+// partitions are busy, and only if a run has many such shares.
+func TestShares_SoonerWithManyPartitions(t *testing.T) {
+	const large = 16 << 10
+	var builder batch.Builder
+	second := batch.Plain
+	second.BaseOffset = 1
+	builder.Reset(nil, second)
+	builder.Add(0, nil, make([]byte, large/3))
+	b, err := builder.Finish()
+	must(t, err)
+	for _, c := range []struct{ busy, shares, want int }{
+		{busy: 20, shares: 20},
+		{busy: 64, shares: 4},
+		{busy: 64, shares: 20, want: 20},
+	} {
+		mem := vfs.NewMem()
+		mem.SetDirect(large)
+		j := started(t, Options{FS: mem, Manual: true})
+		written := 0
+		for i := range c.busy {
+			m := &sharingLog{waitingLog: waitingLog{t: t}, write: func() bool {
+				written++
+				return true
+			}}
+			m.handle = j.Join([16]byte{}, int32(i), m)
+			m.handle.PublishLarge(0, 0, 1, 0, 1, 0)
+			j.Run()
+		}
+		for h := range j.members {
+			if int(h.key.Partition) < c.shares {
+				h.Publish(b, 0, 1, 1, 2)
+			}
+		}
+		j.TryFlush()
+		if written != c.want {
+			t.Errorf("%+v: %d shares were written once", c, written)
+		}
+	}
+}
+
 // copyingFS is a file system that copies on write.
 type copyingFS struct{ vfs.FS }
 

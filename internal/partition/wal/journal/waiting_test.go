@@ -141,4 +141,6 @@ func (nullFile) WriteVAt(bufs [][]byte, _ int64) (n int, _ error) {
 	return n, nil
 }
 
+func (nullFile) WriteAt(b []byte, _ int64) (int, error) { return len(b), nil }
+
 func (nullFile) Datasync() error { return nil }

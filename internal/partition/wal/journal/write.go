@@ -7,7 +7,8 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/invariant"
 )
 
-// nextHeader returns the header of a run at j.pos, and records that the run is about to be written.
+// nextHeader returns the header of a run at j.pos, still without its chain, and records
+// that the run is about to be written.
 func (j *Journal) nextHeader(run []entry, size int64) runHeader {
 	behind := len(j.flights.list)
 	// Recovery takes batches that no run refers to for unacknowledged. A run of references is so small that
@@ -16,16 +17,54 @@ func (j *Journal) nextHeader(run []entry, size int64) runHeader {
 	j.flights.unproven.Store(behind > 0 || refers && j.delay != nil)
 	j.erasure.reached[j.current] = max(j.erasure.reached[j.current], j.pos+padded(size))
 	return runHeader{
-		session: j.session, sequence: j.sequence, chain: j.chain,
+		session: j.session, sequence: j.sequence,
 		size: size, pos: j.pos, frames: uint32(len(run)), behind: uint32(behind),
 	}
 }
 
-// encode gives a run to a writer, and returns its checksum. With whole set, the run is gathered in the
-// writer's buffer, and nothing is written yet.
-func (j *Journal) encode(w *runWriter, h *runHeader, run []entry, whole bool) (sum uint64, err error) {
+// write writes a run at j.pos and syncs it. No run is in flight.
+func (j *Journal) write(run []entry, size int64) error {
+	h := j.nextHeader(run, size)
+	h.chain = j.chain.await(h.sequence)
+	if j.filler != nil && j.filler.wait(j.pos+padded(size)) {
+		j.filler = nil
+	}
+	// A direct write needs the file for itself. A page of the cache can be large enough for the bytes of
+	// the filler too, and one that is dirty during a direct write keeps the old bytes, and fails the sync.
+	send := j.sendStreamed
+	if j.filler == nil && j.writer.direct != nil && fitsBuffer(size) {
+		send = j.sendGathered
+	}
 	began := time.Now()
-	err = w.begin(h, whole)
+	sum, writing, err := send(h, run)
+	if err != nil {
+		return err
+	}
+	j.encoded = writing.Sub(began)
+	syncing := time.Now()
+	if err := j.file.Datasync(); err != nil {
+		return err
+	}
+	j.pace.Flushed(syncing.Add(-j.shares.took))
+	j.sample(size, time.Since(writing), 0)
+	j.chain.pass(h.sequence+1, sum)
+	j.pos += padded(size)
+	return nil
+}
+
+// sendGathered copies a run, and writes it past the page cache. It returns its checksum, and when the write began.
+func (j *Journal) sendGathered(h runHeader, run []entry) (sum uint64, writing time.Time, err error) {
+	b := gather(j.writer.buffer, run, h.size)
+	sum = seal(b, &h)
+	writing = time.Now()
+	return sum, writing, j.writer.sendDirect(b, h.pos)
+}
+
+// sendStreamed writes a run of any size through the page cache, without copying its large pieces first. It returns
+// its checksum, and when the last write began.
+func (j *Journal) sendStreamed(h runHeader, run []entry) (sum uint64, writing time.Time, err error) {
+	w := j.writer
+	err = w.begin(&h)
 	for i := 0; i < len(run) && err == nil; i++ {
 		err = w.frame(&run[i].frame)
 	}
@@ -35,40 +74,16 @@ func (j *Journal) encode(w *runWriter, h *runHeader, run []entry, whole bool) (s
 		}
 	}
 	if err == nil {
-		sum, err = w.end(h)
+		sum, err = w.end(&h)
 	}
-	j.encoded = time.Since(began)
-	return sum, err
-}
-
-// write writes a run at j.pos and syncs it. No run is in flight.
-func (j *Journal) write(run []entry, size int64) error {
-	h := j.nextHeader(run, size)
-	if j.filler != nil && j.filler.wait(j.pos+padded(size)) {
-		j.filler = nil
+	writing = time.Now()
+	if err == nil {
+		err = w.flush()
 	}
-	// A direct write needs the file for itself. A page of the cache can be large enough for the bytes of
-	// the filler too, and one that is dirty during a direct write keeps the old bytes, and fails the sync.
-	direct := j.filler == nil && j.writer.direct != nil && padded(size) <= gatherBufferBytes
-	sum, err := j.encode(j.writer, &h, run, direct)
-	if err != nil {
-		return err
+	if err == nil && w.pos != h.pos+padded(h.size) {
+		invariant.Check(false, "run of %d bytes at %d ends at %d", h.size, h.pos, w.pos)
 	}
-	writing := time.Now()
-	if err := j.writer.send(); err != nil {
-		return err
-	}
-	syncing := time.Now()
-	if err := j.file.Datasync(); err != nil {
-		return err
-	}
-	j.pace.Flushed(syncing.Add(-j.shares.took))
-	j.sample(size, time.Since(writing), 0)
-	if end := j.pos + padded(size); j.writer.pos != end {
-		invariant.Check(false, "run of %d bytes at %d ends at %d", size, j.pos, j.writer.pos)
-	}
-	j.chain, j.pos = sum, j.writer.pos
-	return nil
+	return sum, writing, err
 }
 
 // sample reports the time of a run to the gate. A simulation must not depend on it.

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"syscall"
-	"unsafe"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -15,8 +14,6 @@ const (
 	// gatherBytesMax is the length from which a piece is passed to the system call as a buffer
 	// of its own. Shorter pieces are copied into a common one.
 	gatherBytesMax = 4 << 10
-	// gatherBufferBytes is the size of the common buffer.
-	gatherBufferBytes = 256 << 10
 	// vectorsMax is the largest number of buffers in one system call.
 	vectorsMax = 1024
 )
@@ -32,7 +29,6 @@ type runWriter struct {
 	// direct is the same file for writes past the page cache, or nil. They spare a copy, and the
 	// search of the sync for dirty pages. It takes the runs that fit into buffer.
 	direct vfs.File
-	whole  bool // the present run is gathered in buffer
 
 	pos     int64 // where the next bytes go
 	hash    xxhash.Digest
@@ -42,15 +38,12 @@ type runWriter struct {
 }
 
 func newRunWriter(file vfs.File) *runWriter {
-	buffer := make([]byte, gatherBufferBytes+blockBytes)
-	skip := -uintptr(unsafe.Pointer(&buffer[0])) % blockBytes // to a multiple, for direct
-	return &runWriter{file: file, buffer: buffer[skip:][:0:gatherBufferBytes], vectors: make([][]byte, 0, vectorsMax)}
+	return &runWriter{file: file, buffer: newGatherBuffer(), vectors: make([][]byte, 0, vectorsMax)}
 }
 
-// begin starts a run at the position in its header. With whole set, the run is gathered in the buffer,
-// into which it must fit.
-func (w *runWriter) begin(h *runHeader, whole bool) error {
-	w.pos, w.whole = h.pos, whole
+// begin starts a run at the position in its header.
+func (w *runWriter) begin(h *runHeader) error {
+	w.pos = h.pos
 	w.hash.Reset()
 	w.vectors, w.buffer, w.open = w.vectors[:0], w.buffer[:0], 0 // the last run may not have been finished
 	b, err := w.room(runHeaderBytes)
@@ -71,7 +64,7 @@ func (w *runWriter) frame(f *Frame) error {
 
 // add writes a piece of data, which must not change before flush.
 func (w *runWriter) add(p []byte) error {
-	if len(p) < gatherBytesMax || w.whole {
+	if len(p) < gatherBytesMax {
 		b, err := w.room(len(p))
 		copy(b, p)
 		return err
@@ -99,19 +92,17 @@ func (w *runWriter) end(h *runHeader) (sum uint64, err error) {
 	return sum, w.add(zeroBlock[:padded(h.size)-h.size])
 }
 
-// send writes the rest of the run to the file, and a gathered run past the page cache.
-func (w *runWriter) send() error {
-	if w.whole {
-		_, err := w.direct.WriteAt(w.buffer, w.pos)
-		if !errors.Is(err, syscall.EINVAL) {
-			w.pos += int64(len(w.buffer))
-			return noRoom(err)
-		}
-		if err := w.closeDirect(); err != nil { // the device has larger blocks
-			return err
-		}
+// sendDirect writes a gathered run past the page cache, or through it if the device refuses that.
+func (w *runWriter) sendDirect(run []byte, pos int64) error {
+	_, err := w.direct.WriteAt(run, pos)
+	if !errors.Is(err, syscall.EINVAL) {
+		return noRoom(err)
 	}
-	return w.flush()
+	if err := w.closeDirect(); err != nil { // the device has larger blocks
+		return err
+	}
+	_, err = w.file.WriteAt(run, pos)
+	return noRoom(err)
 }
 
 // closeDirect makes all later runs go through the page cache.
