@@ -35,6 +35,8 @@ func (e *errorCounts) addAll(resp kmsg.Response) {
 				e.add(r.Topics[i].Partitions[k].ErrorCode)
 			}
 		}
+	case *kmsg.EndTxnResponse:
+		e.add(r.ErrorCode)
 	case *fetchResponse:
 		e.add(r.ErrorCode)
 		for i := range r.Topics {

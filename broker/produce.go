@@ -36,8 +36,10 @@ type appended struct {
 	failed    error                                 // of a batch that was refused
 
 	// Room for a request with one batch.
-	onePosition [1]oncelog.Position
-	oneAnswer   [1]*kmsg.ProduceResponseTopicPartition
+	onePosition  [1]oncelog.Position
+	oneAnswer    [1]*kmsg.ProduceResponseTopicPartition
+	oneTopic     [1]kmsg.ProduceResponseTopic
+	onePartition [1]kmsg.ProduceResponseTopicPartition
 }
 
 // produce answers Produce. It appends all batches in the order of the request, and then waits
@@ -111,6 +113,7 @@ func (c *call) appendAll(req *kmsg.ProduceRequest) *appended {
 	a := &appended{}
 	a.ProduceResponse.Default()
 	a.positions, a.answers = a.onePosition[:0], a.oneAnswer[:0]
+	a.Topics = a.oneTopic[:0]
 	var room [8]oncelog.Submission
 	list := c.submissions(req, a, room[:0])
 	o := oncelog.AppendOptions{NoWait: true, Verify: req.Version < produceEnlists, Budget: &c.memory}
@@ -180,7 +183,10 @@ func (c *call) submissions(req *kmsg.ProduceRequest, a *appended, list []oncelog
 			refused = c.access.mayTopic(kmsg.ACLOperationWrite, name)
 		}
 		// The answers do not move any more: a.answers points to them.
-		answers.Partitions = make([]kmsg.ProduceResponseTopicPartition, 0, len(t.Partitions))
+		answers.Partitions = a.onePartition[:0]
+		if several {
+			answers.Partitions = make([]kmsg.ProduceResponseTopicPartition, 0, len(t.Partitions))
+		}
 		for _, p := range t.Partitions {
 			if key := (partitionKey{t.Topic, t.TopicID, p.Partition}); several {
 				if seen[key] { // one batch a partition and request

@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/clientlog"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
+	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/store/topicconfig"
 	"github.com/oncelog/oncelog/log"
 )
@@ -88,11 +89,11 @@ func (r *role) topicName(name string, id oncelog.TopicID, byID bool) (string, er
 
 // offsetsOf returns where a partition starts and ends.
 func offsetsOf(store *oncelog.Store, tp oncelog.TopicPartition) (log.Frontiers, error) {
-	p, err := store.Find(tp)
-	if err != nil {
+	l, err := hook.StoreLog(store, tp) // Store.Find would allocate, twice for each Produce.
+	if l == nil {
 		return log.Frontiers{}, err
 	}
-	return p.Offsets()
+	return l.Frontiers(), nil // A damaged partition has a log, and an error too.
 }
 
 // leaderEpoch returns the current leader epoch of a partition.
