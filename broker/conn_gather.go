@@ -67,7 +67,16 @@ func (c *conn) flushLocked() error {
 	}
 	c.gathered.frames = nil
 	defer gatherBuffers.Put(frames)
-	return c.writeLocked(net.Buffers{frames.B})
+	rest := frames.B
+	if !c.out.spooling.Load() {
+		n := c.quick.write(rest)
+		c.broker.sent.Add(int64(n))
+		rest = rest[n:]
+	}
+	if len(rest) == 0 {
+		return nil
+	}
+	return c.writeLocked(net.Buffers{rest})
 }
 
 // flushOrClose flushes for a goroutine that does not read. That which reads notices a failure.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -135,6 +136,40 @@ func noResponseStays(t *testing.T, b *Broker, one batch.Batch) {
 		}
 		if _, err := p.receive(first); err != nil {
 			t.Errorf("before %s: %v", name, err)
+		}
+	}
+}
+
+// TestGather_SocketIsFull checks that small responses arrive whole and in order if the socket takes only a part of them.
+func TestGather_SocketIsFull(t *testing.T) {
+	const requests = 5000
+	for _, level := range []oncelog.Durability{oncelog.DurabilityOS, oncelog.DurabilityFsync} {
+		b := serving(t, "data", oncelog.Options{FS: vfs.NewMem(), Durability: level}, Options{})
+		p, c := withWriter(t, b)
+		if err := c.net.(*net.TCPConn).SetWriteBuffer(4 << 10); err != nil {
+			t.Fatal(err)
+		}
+		produce := produceOrders(zeros(t, batch.Plain, 10))
+		var frames []byte
+		for range requests {
+			frames = append(frames, framed(produce)...)
+		}
+		sent := make(chan error, 1)
+		go func() {
+			_, err := p.Write(frames)
+			sent <- err
+		}()
+		until(t, "a write waits for the client", func() bool {
+			return c.sending.age(time.Now()) > 50*time.Millisecond || endOfOrders(t, b) == requests
+		})
+		for offset := range int64(requests) {
+			got := responseTo[*kmsg.ProduceResponse](p, produce).Topics[0].Partitions[0]
+			if got.ErrorCode != 0 || got.BaseOffset != offset {
+				t.Fatalf("%v: got %+v, want offset %d", level, got, offset)
+			}
+		}
+		if err := <-sent; err != nil {
+			t.Fatal(err)
 		}
 	}
 }
