@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -106,6 +107,7 @@ const stopMax = 30 * time.Second
 func (s *serving) run(ctx context.Context, stdout, stderr io.Writer) error {
 	logger := s.newLogger(stderr)
 	defer s.limit.apply()()
+	defer holdHeap(s.limit.heapFloor(runtime.GOMAXPROCS(0), os.Getenv("GOGC")))()
 	defer outliveTerminal(logger)()
 	defer s.certificates.watch(logger)()
 	dir, place, err := s.place()
