@@ -29,7 +29,7 @@ func (w *worker) send(ctx context.Context, from *source, to writer) (err error) 
 		for len(c.list) < together && from.left() > 0 {
 			more := from.next()
 			c.list = append(c.list, oncelog.Submission{Partition: e.partitions[to.partition], Batch: more})
-			w.took(more)
+			w.took(from, more)
 		}
 		err = e.store.AppendAll(ctx, c.list, oncelog.AppendOptions{NoWait: e.noWait})
 	default:
@@ -39,11 +39,12 @@ func (w *worker) send(ctx context.Context, from *source, to writer) (err error) 
 			}
 		}
 		c.draft.Producer, c.draft.BaseSequence, c.draft.Records = b.Producer(), b.BaseSequence(), c.draft.Records[:0]
-		for range from.records {
-			c.draft.Records = append(c.draft.Records, batch.DraftRecord{Timestamp: b.BaseTimestamp(), Value: from.value})
+		c.draft.Codec = b.Codec()
+		for i := range from.records {
+			c.draft.Records = append(c.draft.Records, batch.DraftRecord{Timestamp: b.BaseTimestamp(), Value: from.valueAt(i)})
 		}
 		_, err = c.partition.AppendDraft(ctx, &c.draft, oncelog.AppendOptions{NoWait: e.noWait})
 	}
-	w.took(b)
+	w.took(from, b)
 	return err
 }

@@ -32,12 +32,25 @@ type chartLine struct {
 
 type chartPoint struct{ x, y, low, high float64 }
 
+// addPoint adds a point to the line with this name, unless the line has one at that place.
+func (c *chart) addPoint(line string, own bool, p chartPoint) {
+	n := slices.IndexFunc(c.lines, func(l chartLine) bool { return l.name == line })
+	if n < 0 {
+		c.lines = append(c.lines, chartLine{name: line, own: own})
+		n = len(c.lines) - 1
+	}
+	if l := &c.lines[n]; !slices.ContainsFunc(l.points, func(o chartPoint) bool { return o.x == p.x }) {
+		l.points = append(l.points, p)
+	}
+}
+
 // Places in the drawing, in its own units.
 const (
 	chartWidth, chartHeight = 640.0, 320.0
-	chartLeft, chartRight   = 66.0, 430.0
+	chartLeft, chartRight   = 100.0, 430.0
 	chartTop, chartBottom   = 14.0, 276.0
 	labelHeight             = 15.0
+	letterWidth             = 9.0
 	markerSize              = 4.5
 	ticksMax                = 8
 	rowHeight, rowWidth     = 18.0, 260.0
@@ -62,7 +75,13 @@ func (c *chart) SVG() template.HTML {
 		fmt.Fprintf(&b, `<line class="grid" x1="%g" x2="%g" y1="%.1f" y2="%.1f"/><text class="end" x="%g" y="%.1f">%s</text>`,
 			chartLeft, chartRight, at, at, chartLeft-8, at+4, html.EscapeString(c.yText(y)))
 	}
+	taken := 0.0 // the right edge of the last label
 	for _, x := range c.xs {
+		half := float64(len(c.xText(x))) * letterWidth / 2
+		if c.x(x)-half < taken+letterWidth/2 {
+			continue
+		}
+		taken = c.x(x) + half
 		fmt.Fprintf(&b, `<text class="middle" x="%.1f" y="%g">%s</text>`, c.x(x), chartBottom+18, html.EscapeString(c.xText(x)))
 	}
 	fmt.Fprintf(&b, `<text class="middle" x="%g" y="%g">%s</text>`, (chartLeft+chartRight)/2, chartBottom+36, html.EscapeString(c.X))
@@ -124,7 +143,24 @@ func logTicks(low, high float64) (ticks []float64) {
 			}
 		}
 		if len(ticks) <= ticksMax {
-			return ticks
+			break
+		}
+	}
+	if len(ticks) < 3 {
+		return evenTicks(low, high)
+	}
+	return ticks
+}
+
+// evenTicks returns round numbers at equal distances, for a range that is too narrow for logTicks.
+func evenTicks(low, high float64) (ticks []float64) {
+	power := math.Pow(10, math.Floor(math.Log10((high-low)/ticksMax)))
+	for _, multiple := range []float64{1, 2, 5, 10} {
+		if step := multiple * power; (high-low)/step < ticksMax {
+			for n := math.Ceil(low / step); n*step <= high; n++ {
+				ticks = append(ticks, n*step)
+			}
+			break
 		}
 	}
 	return ticks

@@ -143,7 +143,7 @@ func (f *changelogFiles) contest() ([]goal, []namedSide) {
 	return append(goals,
 			goal{id: id + "copy", what: "against a copy of the log", metric: MetricMBps, reference: "copy", bound: atLeast(0.5)},
 			goal{id: id + "io", what: "against its reads and writes alone", metric: MetricMBps, reference: "same I/O", bound: bound{none: true}},
-			goal{id: id + "appends", what: "appends at level fsync meanwhile", metric: MetricP999, engine: "appends meanwhile", reference: "appends alone", bound: atMost(1.3)}),
+			goal{id: id + "appends", what: "appends with fsync durability meanwhile", metric: MetricP999, engine: "appends meanwhile", reference: "appends alone", bound: atMost(1.3)}),
 		append(sides,
 			side("copy", MetricMBps, func(ctx context.Context) (sample, error) { return f.transfer(ctx, f.size, f.size) }),
 			side("same I/O", MetricMBps, func(ctx context.Context) (sample, error) {

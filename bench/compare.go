@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/oncelog/oncelog/internal/basics/text"
-	"github.com/oncelog/oncelog/internal/measure/stats"
 )
 
 // Errors of reading and comparing reports.
@@ -71,6 +71,7 @@ func (r *Report) readLine(n int, line []byte) error {
 			return fmt.Errorf("format %d, this program reads %d", run.Format, Format)
 		}
 		r.Started, r.Profile, r.Engine, r.Machine, r.Interrupted = run.Started, run.Profile, run.Engine, run.Machine, run.Interrupted
+		r.Broker = run.Broker
 	case "result":
 		var one Result
 		if err := json.Unmarshal(line, &one); err != nil {
@@ -89,27 +90,19 @@ func (r *Report) readLine(n int, line []byte) error {
 	return nil
 }
 
-// Verdict is the significance of a difference.
-type Verdict string
-
-// Verdicts.
-const (
-	Same    Verdict = "~"      // within random variation
-	Better  Verdict = "better" // significantly better
-	Worse   Verdict = "worse"  // significantly worse
-	Unknown Verdict = "?"      // too few rounds for any result to be significant
-)
-
-// Difference compares the results of two reports that have the same name and side.
+// Difference compares one figure of two results that measure the same work with the same side.
 type Difference struct {
-	Name    string  `json:"name"`
+	Name    string  `json:"name"` // of the result in A
 	Side    string  `json:"side"`
 	Metric  Metric  `json:"metric"`
 	A       Spread  `json:"a"`
 	B       Spread  `json:"b"`
-	Change  float64 `json:"change"` // of the medians, relative to A: 0.1 means 10 % more
-	P       float64 `json:"p"`      // Mann-Whitney, two-sided
+	Change  float64 `json:"change"` // of the medians, relative to A: 0.1 means 10 % more; 0 if the median of A is 0
+	P       float64 `json:"p"`      // two-sided: Mann-Whitney, or a t-test for three or four rounds; 1 for fewer
 	Verdict Verdict `json:"verdict"`
+
+	Reason  string         `json:"reason,omitempty"`  // why the verdict is Unknown
+	Options []OptionChange `json:"options,omitempty"` // in which the two results differ
 }
 
 // Comparison is the result of Compare.
@@ -117,50 +110,62 @@ type Comparison struct {
 	Differences []Difference
 	OnlyA       []string // results that are missing in the other report
 	OnlyB       []string
-	Notes       []string // differences of the machines or programs, which may be intended
+	Notes       []string       // differences of the machines or programs, which may be intended
+	Options     []OptionChange // in which any of the compared results differ
 }
 
-// significance is the largest p at which a difference is significant.
-const significance = 0.05
-
-// Compare compares b with a. It returns ErrNotComparable, with all reasons, if the
-// reports are from different machines or have no result in common.
+// Compare compares b with a: the main figure of each result, its p99 latency, and its counted costs.
+// The runs may differ in options, which the Comparison names. Compare returns ErrNotComparable, with
+// all reasons, if the reports are from different machines or have no result in common.
 func Compare(a, b *Report) (*Comparison, error) {
 	if reasons := incomparable(&a.Machine, &b.Machine); len(reasons) > 0 {
 		return nil, fmt.Errorf("%w: %s", ErrNotComparable, strings.Join(reasons, "; "))
 	}
 	c := &Comparison{Notes: notes(a, b)}
-	others := map[string]*Result{}
-	for i := range b.Results {
-		others[b.Results[i].key()] = &b.Results[i]
-	}
-	for i := range a.Results {
+	partners := partnersOf(a, b)
+	for i, partner := range partners {
 		one := &a.Results[i]
-		other := others[one.key()]
-		if other == nil {
+		if partner < 0 {
 			c.OnlyA = append(c.OnlyA, one.key())
 			continue
 		}
-		delete(others, one.key())
-		d, err := difference(one, other)
+		other := &b.Results[partner]
+		found, err := differences(one, other, slices.Concat(replicaChange(a, b), optionChanges(one, other)))
 		if err != nil {
 			return nil, err
 		}
-		c.Differences = append(append(c.Differences, d), costDifferences(one, other)...)
+		c.Differences = append(c.Differences, found...)
 	}
 	for i := range b.Results {
-		if others[b.Results[i].key()] != nil {
+		if !slices.Contains(partners, i) {
 			c.OnlyB = append(c.OnlyB, b.Results[i].key())
 		}
 	}
 	if len(c.Differences) == 0 {
 		return nil, fmt.Errorf("%w: no workload is in both", ErrNotComparable)
 	}
+	discountDrift(c.Differences)
+	c.Options = summarizeOptions(c.Differences)
+	if slices.ContainsFunc(c.Differences, showsDrift) {
+		c.Notes = append(c.Notes, "a reference program changed too, so the machine may have caused the other changes")
+	}
 	return c, nil
 }
 
-// key identifies results that can be compared. The name includes whether single appends
-// are timed, because that changes the figure of a closed loop at level os.
+// showsDrift reports whether a reference program did the same work at another speed.
+func showsDrift(d Difference) bool {
+	return d.ofReference() && (d.Verdict == Better || d.Verdict == Worse)
+}
+
+// replicaChange returns the replication factors of two runs on brokers, if both are known and differ.
+func replicaChange(a, b *Report) []OptionChange {
+	if a.Broker == nil || b.Broker == nil || a.Broker.Replicas == b.Broker.Replicas {
+		return nil
+	}
+	return []OptionChange{{Name: "replicas", A: strconv.Itoa(a.Broker.Replicas), B: strconv.Itoa(b.Broker.Replicas)}}
+}
+
+// key identifies a result within its report.
 func (r *Result) key() string { return r.Name + " " + r.Side }
 
 // incomparable lists the properties that differ but must be equal.
@@ -196,88 +201,67 @@ func notes(a, b *Report) (notes []string) {
 	note("Go", a.Machine.Go, b.Machine.Go)
 	note("kernel", a.Machine.Kernel, b.Machine.Kernel)
 	note("mount options", a.Machine.Mount, b.Machine.Mount)
+	if a.Broker != nil && b.Broker != nil {
+		note("broker", a.Broker.Address, b.Broker.Address)
+	}
 	if x, y := a.Machine.FlushP50, b.Machine.FlushP50; x > y*flushDrift || y > x*flushDrift {
-		notes = append(notes, fmt.Sprintf("a flush took %.0f µs and %.0f µs (p50): figures at level fsync differ by that", x, y))
+		notes = append(notes, fmt.Sprintf("a flush took %.0f µs and %.0f µs (p50): figures with fsync durability differ by that", x, y))
 	}
 	for i, r := range []*Report{a, b} {
 		if r.Interrupted {
 			notes = append(notes, fmt.Sprintf("%c was interrupted: fewer rounds", 'A'+i))
 		}
+		if others := r.Others(); others > BusyShare {
+			notes = append(notes, fmt.Sprintf("other programs used %.0f%% of the processors during %c", 100*others, 'A'+i))
+		}
 	}
 	return notes
 }
 
-func difference(a, b *Result) (Difference, error) {
-	if a.Metric != b.Metric {
-		return Difference{}, fmt.Errorf("%w: %s: in %s and in %s", ErrNotComparable, a.key(), a.Metric, b.Metric)
+// differences compares the figures of two results, which differ in these options.
+func differences(a, b *Result, changes []OptionChange) ([]Difference, error) {
+	metric, inA, inB := a.Metric, a.Samples, b.Samples
+	// An option can change the main figure, such as from latency to MB/s. It can also change how many
+	// records an operation has. The rate of records is comparable in both cases.
+	otherBatches := a.Metric == MetricOps && a.Config.Workload == Append && a.Config.RecordsPerBatch != b.Config.RecordsPerBatch
+	if a.Metric != b.Metric && a.Name == b.Name {
+		return nil, fmt.Errorf("%w: %s: in %s and in %s", ErrNotComparable, a.key(), a.Metric, b.Metric)
 	}
-	if what := configDifference(&a.Config, &b.Config); what != "" {
-		return Difference{}, fmt.Errorf("%w: %s: %s differs", ErrNotComparable, a.key(), what)
+	if a.Metric != b.Metric || otherBatches {
+		metric, inA = a.rates()
+		_, inB = b.rates()
 	}
-	d := Difference{Name: a.Name, Side: a.Side, Metric: a.Metric, A: spreadOf(a.Samples), B: spreadOf(b.Samples), P: stats.RankTest(a.Samples, b.Samples)}
-	if d.A.Median != 0 {
-		d.Change = d.B.Median/d.A.Median - 1
+	found := []Difference{judge(metric, inA, inB)}
+	if a.Latency != nil && b.Latency != nil {
+		found = append(found, p99Difference(a, b))
 	}
-	switch {
-	case minP(len(a.Samples), len(b.Samples)) >= significance:
-		d.Verdict = Unknown
-	case d.P >= significance || d.Change == 0:
-		d.Verdict = Same
-	case d.Change > 0 == a.Metric.moreIsBetter():
-		d.Verdict = Better
-	default:
-		d.Verdict = Worse
-	}
-	return d, nil
-}
-
-// countedChange is the largest relative change of a counted cost that background work explains.
-const countedChange = 0.1
-
-// costDifferences compares the costs that are counted. These are nearly the same in every
-// round, so that one is enough.
-func costDifferences(a, b *Result) (found []Difference) {
 	for _, cost := range CostNames() {
-		of, other := a.Costs[cost.Metric], b.Costs[cost.Metric]
-		if len(of) == 0 || len(other) == 0 || cost.Metric == costTime || cost.Metric == costProcessor || cost.Metric == costHeld {
-			continue
+		inA, inB := a.Costs[cost.Metric], b.Costs[cost.Metric]
+		counted := cost.Metric != costTime && cost.Metric != costProcessor && cost.Metric != costHeld
+		if counted && len(inA) > 0 && len(inB) > 0 && len(a.Ops) > 0 {
+			found = append(found, judgeCounted(cost.Metric, inA, inB, a.Ops[0]))
 		}
-		d := Difference{Name: a.Name, Side: a.Side, Metric: cost.Metric, A: spreadOf(of), B: spreadOf(other), Verdict: Same, P: 1}
-		if d.A.Median != 0 {
-			d.Change = d.B.Median/d.A.Median - 1
-		}
-		switch total := math.Abs(d.B.Median-d.A.Median) * float64(a.Ops[0]); {
-		case total <= negligible[cost.Metric] || math.Abs(d.Change) <= countedChange && d.A.Median != 0:
-		case d.B.Median < d.A.Median:
-			d.Verdict, d.P = Better, 0
-		default:
-			d.Verdict, d.P = Worse, 0
-		}
-		found = append(found, d)
 	}
-	return found
+	for i := range found {
+		found[i].Name, found[i].Side, found[i].Options = a.Name, a.Side, changes
+	}
+	return found, nil
 }
 
-// configDifference returns a setting that differs although the names of the results are
-// equal, or "".
-func configDifference(a, b *Config) string {
-	switch {
-	case a.SegmentBytes != b.SegmentBytes:
-		return "segment size"
-	case a.Bytes != b.Bytes:
-		return "bytes a round"
-	case a.Length != b.Length:
-		return "length of a round"
+// p99Difference compares the p99 latency of two results that have latencies. Reports of earlier releases
+// have only the p99 of all rounds together, so that figure is compared if one report is such. It is
+// assumed to vary as much as the p99.9, which they have for each round, and which usually varies more.
+func p99Difference(a, b *Result) Difference {
+	if len(a.P99) > 0 && len(b.P99) > 0 {
+		return judge(MetricP99, a.P99, b.P99)
 	}
-	return ""
-}
-
-// minP returns the smallest p that n and m samples can have: 2 of all ways to choose n of
-// them.
-func minP(n, m int) float64 {
-	ways := 1.0
-	for i := 1; i <= n; i++ {
-		ways = ways * float64(m+i) / float64(i)
+	estimate := func(r *Result) []float64 {
+		if median := spreadOf(r.P999).Median; median > 0 {
+			return multiplied(r.P999, r.Latency.P99/median)
+		}
+		return []float64{r.Latency.P99}
 	}
-	return 2 / ways
+	d := judge(MetricP99, estimate(a), estimate(b))
+	d.A, d.B = spreadOf([]float64{a.Latency.P99}), spreadOf([]float64{b.Latency.P99})
+	return d
 }

@@ -57,6 +57,62 @@ func TestCompare(t *testing.T) {
 	}
 }
 
+// TestCompare_P99 changes only the tail of the latencies. Earlier releases saved no p99 of single rounds.
+func TestCompare_P99(t *testing.T) {
+	steady, wild := []float64{5000, 5100, 5200}, []float64{2000, 5000, 90_000}
+	run := func(p99 float64, ofRounds, p999 []float64) *Report {
+		r := reportOf(100, 101, 102)
+		r.Results[0].Latency, r.Results[0].P99, r.Results[0].P999 = &Latency{P99: p99}, ofRounds, p999
+		return r
+	}
+	for name, c := range map[string]struct {
+		a, b *Report
+		want Verdict
+	}{
+		"doubled":                   {run(500, []float64{490, 500, 510}, wild), run(1000, []float64{990, 1000, 1010}, wild), Worse},
+		"one bad round":             {run(500, []float64{490, 500, 510}, wild), run(9000, []float64{490, 500, 20_000}, wild), Unknown},
+		"earlier release, halved":   {run(1000, nil, steady), run(500, []float64{490, 500, 510}, steady), Better},
+		"earlier release, the same": {run(500, nil, steady), run(505, nil, steady), Same},
+		"earlier release, noisy":    {run(500, nil, wild), run(3000, nil, wild), Unknown},
+	} {
+		got, err := Compare(c.a, c.b)
+		if err != nil || len(got.Differences) != 2 {
+			t.Fatalf("%s: %+v, %v", name, got, err)
+		}
+		if main, tail := got.Differences[0], got.Differences[1]; main.Verdict != Same || tail.Metric != MetricP99 || tail.Verdict != c.want {
+			t.Errorf("%s: %+v, want %s", name, got.Differences, c.want)
+		}
+	}
+}
+
+// TestCompare_ReferenceChanged checks that a change of the machine's speed is not credited to oncelog.
+func TestCompare_ReferenceChanged(t *testing.T) {
+	run := func(engine, reference float64) *Report {
+		r := reportOf(engine, engine+1, engine+2)
+		r.Results = append(r.Results, reportOf(reference, reference+1, reference+2).Results...)
+		r.Results[1].Side = "raw flush"
+		return r
+	}
+	for _, c := range []struct {
+		engine, reference float64 // in B; both are 100 in A
+		want              Verdict
+		notes             int
+	}{
+		{125, 100, Better, 0},
+		{125, 103, Better, 0},
+		{125, 115, Unknown, 0},
+		{80, 88, Unknown, 0},
+		{80, 115, Worse, 0},
+		{300, 115, Better, 0},
+		{300, 300, Better, 1},
+	} {
+		got, err := Compare(run(100, 100), run(c.engine, c.reference))
+		if err != nil || got.Differences[0].Verdict != c.want || len(got.Notes) != c.notes {
+			t.Errorf("%+v: %+v, %v", c, got, err)
+		}
+	}
+}
+
 func TestCompareRefuses(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -73,8 +129,6 @@ func TestCompareRefuses(t *testing.T) {
 		{"nothing in common", func(r *Report) { r.Results[0].Name = "read" }, "no workload is in both"},
 		{"another side", func(r *Report) { r.Results[0].Side = "floor" }, "no workload is in both"},
 		{"another unit", func(r *Report) { r.Results[0].Metric = MetricOps }, "in MB/s and in ops/s"},
-		{"other segments", func(r *Report) { r.Results[0].Config.SegmentBytes = 1 }, "segment size differs"},
-		{"shorter rounds", func(r *Report) { r.Results[0].Config.Length = 1 }, "length of a round differs"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			a, b := reportOf(1, 2, 3), reportOf(1, 2, 3)
@@ -104,6 +158,7 @@ func TestCompareNotes(t *testing.T) {
 func TestReportJSON(t *testing.T) {
 	r := reportOf(1, 2, 3)
 	r.Profile, r.Interrupted = "quick", true
+	r.Broker = &Broker{Address: "localhost:9092", Replicas: 3}
 	r.Rows = []Row{
 		(&goal{id: "P1/1KiB", metric: MetricSeconds, reference: "raw", bound: atMost(2)}).row([]series{seriesOf("engine", 1), seriesOf("raw", 2)}, false),
 		{ID: "P11/kill", Goal: "≤ 1 s", Interrupted: true},

@@ -107,9 +107,12 @@ type Config struct {
 	Groups      int     `json:"groups,omitempty"`       // offsets: groups, which commit for all partitions; 0: 1
 
 	// Compaction has records of 100 bytes, 100 in a batch, and 3 rounds, unless they are set.
-	Records int    `json:"records,omitempty"` // compaction: of the changelog; 0: 10 million
-	Keys    int    `json:"keys,omitempty"`    // compaction: 0: a hundredth of the records, and then half
-	Codec   string `json:"codec,omitempty"`   // compaction: by Kafka's name; "": none, and then lz4
+	Records int `json:"records,omitempty"` // compaction: of the changelog; 0: 10 million
+	Keys    int `json:"keys,omitempty"`    // compaction: 0: a hundredth of the records, and then half
+	// Codec is the compression of compaction and of append, by Kafka's name. For compaction, "" means none
+	// and then lz4. For append, it means none. Compressed appends have JSON events as values, and their
+	// bytes are counted before compression.
+	Codec string `json:"codec,omitempty"`
 
 	Rounds int           `json:"rounds"`      // 0: 5
 	Warmup time.Duration `json:"warmup_ns"`   // of each side; 0: 200 ms
@@ -191,9 +194,21 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.Warmup, 200*time.Millisecond)
 	setDefault(&c.Length, time.Second)
 	setDefault(&c.Bytes, 256<<20)
-	c.Timed = c.Timed || c.Rate > 0 || c.Level == "fsync" && c.Workload != Compaction || c.Workload == Txn || c.Workload == Offsets
+	if c.Workload == Append && c.Codec == "none" {
+		c.Codec = ""
+	}
+	c.Timed = c.Timed || c.alwaysTimed()
 	return c
 }
+
+// alwaysTimed reports whether the latency of each operation is measured even without Timed.
+func (c *Config) alwaysTimed() bool {
+	flushes := c.Level == "fsync" && c.Workload != Compaction
+	return flushes || c.Rate > 0 || c.Workload == Txn || c.Workload == Offsets
+}
+
+// compresses reports whether the workload appends compressed batches.
+func (c *Config) compresses() bool { return c.Workload == Append && c.Codec != "" }
 
 func setDefault[T comparable](field *T, value T) {
 	var zero T
@@ -250,7 +265,7 @@ func (c *Config) validateKinds() error {
 	case c.Workload == Compaction && c.FS != nil:
 		return fmt.Errorf("%w: compaction is measured on the file system of the machine only", ErrInvalidConfig)
 	case c.Level != "os" && c.Level != "fsync":
-		return fmt.Errorf("%w: level %q is unknown, want os or fsync", ErrInvalidConfig, c.Level)
+		return fmt.Errorf("%w: durability %q is unknown, want os or fsync", ErrInvalidConfig, c.Level)
 	case c.Producer != Plain && c.Producer != Idempotent:
 		return fmt.Errorf("%w: producer %q is unknown, want %s or %s", ErrInvalidConfig, c.Producer, Plain, Idempotent)
 	case c.Call != CallOne && c.Call != CallAll && c.Call != CallDraft:
@@ -304,6 +319,9 @@ func (c *Config) name() string {
 	}
 	if c.Call != CallOne {
 		n += "/call=" + string(c.Call)
+	}
+	if c.compresses() {
+		n += "/compression=" + c.Codec
 	}
 	if c.Direct {
 		n += "/direct"

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"runtime/pprof"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -66,7 +67,22 @@ func newLoad(c *Config, stage string, s sink) *load {
 	return l
 }
 
+// compress makes all sources copy one compressed batch, if the workload has a codec.
+func (l *load) compress() error {
+	if !l.config.compresses() {
+		return nil
+	}
+	compressed, err := newCompressedBatch(l.config)
+	for _, s := range slices.Concat(l.sources...) {
+		s.compressed = compressed
+	}
+	return err
+}
+
 func (l *load) prepare(ctx context.Context) error {
+	if err := l.compress(); err != nil {
+		return err
+	}
 	if err := l.sink.open(ctx); err != nil {
 		return err
 	}
@@ -162,6 +178,7 @@ func sumUp(workers []worker) sample {
 	for i := range workers {
 		w := &workers[i]
 		s.ops, s.bytes = s.ops+w.ops, s.bytes+w.bytes
+		s.compressed += w.compressed
 		if w.began.Before(first) {
 			first = w.began
 		}
@@ -193,6 +210,7 @@ type worker struct {
 	calls calls
 
 	ops, bytes   int64
+	compressed   int64 // what bytes are after compression; 0: there is no compression
 	began, ended time.Time
 	active       time.Duration // the part of that time that is measured
 }
@@ -236,9 +254,15 @@ func (w *worker) turn(n int) (*source, writer) {
 	return w.load.sources[w.index][i], writer{index: w.index, partition: w.load.parts[w.index][i]}
 }
 
-func (w *worker) took(b batch.Batch) {
+// took counts a batch of a source.
+func (w *worker) took(from *source, b batch.Batch) {
 	w.ops++
-	w.bytes += int64(len(b))
+	if from.compressed == nil {
+		w.bytes += int64(len(b))
+		return
+	}
+	w.bytes += from.compressed.plainBytes
+	w.compressed += int64(len(b))
 }
 
 // closedLoop appends in chunks and measures the time of each chunk.

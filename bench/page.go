@@ -7,6 +7,7 @@ import (
 	"html/template"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -43,7 +44,12 @@ func (p *Page) WriteHTML(w io.Writer) error {
 			view.Sections = append(view.Sections, section{Title: title, Reached: reachedText(groups), Groups: groups})
 		}
 	}
-	view.Charts, view.Latencies, view.Results = chartsOf(all), latenciesOf(all), all
+	view.Series, view.Latencies, view.Results = seriesCharts(p.Report), latenciesOf(all), all
+	view.Compressed = slices.ContainsFunc(all, func(r Result) bool { return r.Compressed != nil })
+	if len(view.Series) > 0 { // No result is plotted twice.
+		all = all[len(p.Report.Results):]
+	}
+	view.Charts = chartsOf(all)
 	if p.Before != nil {
 		c, err := Compare(p.Before, p.Report)
 		if err != nil {
@@ -57,18 +63,21 @@ func (p *Page) WriteHTML(w io.Writer) error {
 // pageView is what the template shows.
 type pageView struct {
 	*Page
-	Machine   []fact
-	Busy      bool
-	Others    float64
-	Headlines []headline
-	Sections  []section
-	Charts    []chart
-	Latencies []latencyGroup
-	Results   []Result
+	Machine    []fact
+	Busy       bool
+	Others     float64
+	Headlines  []headline
+	Sections   []section
+	Series     []chart
+	Charts     []chart
+	Latencies  []latencyGroup
+	Results    []Result
+	Compressed bool // some results are of compressed batches
 
 	Comparison *Comparison
 	Compared   bool
 	Changed    []differenceView
+	Undecided  []differenceView
 	Unchanged  []differenceView
 	MachineA   []fact
 }
@@ -115,6 +124,9 @@ func (v *pageView) Title() string {
 
 // machineFacts describes the machine and the program of a report.
 func machineFacts(r *Report) []fact {
+	if r.Profile == ServerProfile {
+		return brokerFacts(r)
+	}
 	m := &r.Machine
 	device := strings.TrimSpace(m.Device + " " + m.Model)
 	facts := []fact{
@@ -127,6 +139,16 @@ func machineFacts(r *Report) []fact {
 		{"Measured", r.Started.Format(time.DateTime)},
 	}
 	return slices.DeleteFunc(facts, func(f fact) bool { return f.Value == "" })
+}
+
+// brokerFacts describes a run on a broker, whose machine is not known.
+func brokerFacts(r *Report) (facts []fact) {
+	if r.Broker != nil {
+		facts = []fact{{"Broker", r.Broker.Address}, {"Replication factor", strconv.Itoa(r.Broker.Replicas)}}
+	}
+	return append(facts,
+		fact{"Client", r.Engine + ", " + counted(r.Machine.Cores, "core")},
+		fact{"Measured", r.Started.Format(time.DateTime)})
 }
 
 // Text returns a figure in a unit that suits its size. A count has no unit, because the description
@@ -155,7 +177,7 @@ func thousands(v float64) string {
 // figureText returns a figure with its unit.
 func figureText(m Metric, v float64) string {
 	switch {
-	case m == MetricP50 || m == MetricP999 || m == unitEach || m == unitMicroseconds || m == unitSerial:
+	case m == MetricP50 || m == MetricP99 || m == MetricP999 || m == unitEach || m == unitMicroseconds || m == unitSerial:
 		return durationText(v)
 	case m == MetricSeconds:
 		return durationText(v * 1e6)
@@ -202,6 +224,8 @@ func metricText(m Metric) string {
 		return "rate"
 	case MetricP50:
 		return "latency, p50"
+	case MetricP99:
+		return "latency, p99"
 	case MetricP999:
 		return "latency, p99.9"
 	case MetricSeconds, unitMilliseconds, unitMicroseconds, unitEach:
@@ -307,25 +331,41 @@ type differenceView struct {
 func (v *pageView) compare(p *Page, c *Comparison) {
 	v.Compared, v.Comparison, v.MachineA = true, c, machineFacts(p.Before)
 	configs := map[string]*Config{}
-	for i := range p.Report.Results {
-		configs[p.Report.Results[i].Name] = &p.Report.Results[i].Config
+	for i := range p.Before.Results {
+		configs[p.Before.Results[i].Name] = &p.Before.Results[i].Config
 	}
 	for _, d := range c.Differences {
 		one := differenceView{Difference: d, What: describe(d.Name, configs[d.Name]), Change: fmt.Sprintf("%+.1f %%", 100*d.Change), Ranges: twoRanges(d.A, d.B)}
+		if d.A.Median == 0 && d.B.Median != 0 {
+			one.Change = "from 0"
+		}
 		switch d.Verdict {
 		case Better:
 			one.Verdict, one.Class = "▲ better", "yes"
+			v.Changed = append(v.Changed, one)
 		case Worse:
 			one.Verdict, one.Class = "▼ worse", "no"
-		case Unknown:
-			one.Verdict = "? too few rounds"
-		default:
-			one.Verdict = "= within the noise"
-		}
-		if one.Class != "" {
 			v.Changed = append(v.Changed, one)
-		} else {
+		case Same:
+			one.Verdict = "= within the noise"
 			v.Unchanged = append(v.Unchanged, one)
+		default:
+			one.Verdict, one.Class = "? "+d.Reason, "busy"
+			v.Undecided = append(v.Undecided, one)
 		}
 	}
+}
+
+// Unpaired returns the results that only one of the two reports has, in words.
+func (v *pageView) Unpaired() (texts []string) {
+	add := func(run string, r *Report, keys []string) {
+		for i := range r.Results {
+			if one := &r.Results[i]; slices.Contains(keys, one.key()) {
+				texts = append(texts, fmt.Sprintf("Only in %s: %s (%s)", run, one.What(), one.Who()))
+			}
+		}
+	}
+	add("A", v.Before, v.Comparison.OnlyA)
+	add("B", v.Report, v.Comparison.OnlyB)
+	return texts
 }

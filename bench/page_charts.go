@@ -42,7 +42,7 @@ func describe(name string, c *Config) string {
 		return name
 	}
 	if c == nil || c.Workload == "" || !strings.HasPrefix(name, string(c.Workload)+"/") && !strings.HasPrefix(name, "peers/") {
-		return strings.ReplaceAll(name, "/", ", ")
+		return strings.NewReplacer("/level=", ", durability=", "/", ", ").Replace(name)
 	}
 	level := c.Level
 	if level == levelMemory { // beside others at that level
@@ -66,6 +66,13 @@ func describe(name string, c *Config) string {
 	add(c.WithOffsets, "with offsets")
 	add(c.Direct, "direct")
 	add(c.Files == Fresh, "new files")
+	add(c.Producer == Plain && !strings.HasPrefix(name, "peers/"), "no producer id")
+	add(c.Workload == Dedup, counted(c.Producers, "producer"))
+	add(c.Workload == Offsets, counted(c.Groups, "group"))
+	add(c.Workload == Aborted, counted(c.Transactions, "transaction"))
+	add(c.Workload == Compaction, counted(c.Records, "record")+", "+counted(c.Keys, "key"))
+	add(c.Cache == Cold, "cold cache")
+	add(c.Codec != "" && c.Codec != "none", "compressed with "+c.Codec)
 	return strings.Join(words, ", ")
 }
 
@@ -74,17 +81,6 @@ func (r *Result) What() string { return describe(r.Name, &r.Config) }
 
 // Who returns the name of the side as a page shows it.
 func (r *Result) Who() string { return whoText(r) }
-
-// rate returns the operations per second of each round.
-func (r *Result) rate() Spread {
-	var rates []float64
-	for i, s := range r.Seconds {
-		if s > 0 && r.Ops[i] > 0 {
-			rates = append(rates, float64(r.Ops[i])/s)
-		}
-	}
-	return spreadOf(rates)
-}
 
 // chartsOf returns the charts for which there are results: rates over the size of the records,
 // and over the number of writers.
@@ -96,19 +92,12 @@ func chartsOf(results []Result) []chart {
 			charts = append(charts, chart{Title: title, Note: note, X: x, xText: xText, yText: func(v float64) string { return figureText(MetricOps, v) }})
 			i = len(charts) - 1
 		}
-		c := &charts[i]
-		n := slices.IndexFunc(c.lines, func(l chartLine) bool { return l.name == line })
-		if n < 0 {
-			c.lines = append(c.lines, chartLine{name: line, own: own})
-			n = len(c.lines) - 1
-		}
-		if l := &c.lines[n]; !slices.ContainsFunc(l.points, func(o chartPoint) bool { return o.x == p.x }) {
-			l.points = append(l.points, p)
-		}
+		charts[i].addPoint(line, own, p)
 	}
 	for i := range results {
 		r := &results[i]
-		c, rate := &r.Config, r.rate()
+		_, rates := r.rates()
+		c, rate := &r.Config, spreadOf(rates)
 		if c.Workload != Append || c.Rate > 0 || c.RecordsPerBatch > 1 || c.Call != CallOne || rate.Min <= 0 {
 			continue
 		}

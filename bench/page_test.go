@@ -131,6 +131,30 @@ func TestPage_Compare(t *testing.T) {
 	}
 }
 
+// TestPage_CompareUnknown checks that the page says "Nothing." only if that is known of all results.
+func TestPage_CompareUnknown(t *testing.T) {
+	steady, more := reportOf(100, 101, 102), reportOf(100, 101, 102)
+	more.Results = append(more.Results, Result{Name: "read", Side: "engine"})
+	for want, pair := range map[string][2]*Report{
+		">Nothing.":                 {steady, steady},
+		"? too few rounds":          {steady, reportOf(300)},
+		"? too noisy":               {steady, reportOf(50, 300, 900)},
+		"Only in B: read (oncelog)": {steady, more},
+	} {
+		page := string(pageOf(t, &Page{Before: pair[0], Report: pair[1]}))
+		if !strings.Contains(page, want) || strings.Contains(page, ">Nothing.") != (want == ">Nothing.") {
+			t.Errorf("the page lacks %q, or says that nothing differs", want)
+		}
+		if strings.HasPrefix(want, "?") && strings.Contains(page, "results that do not") {
+			t.Errorf("%s: the result is listed among those that do not differ", want)
+		}
+	}
+	page := pageOf(t, &Page{Before: runOf(t, 1000, Config{}), Report: runOf(t, 1000, Config{Call: CallDraft})})
+	if !bytes.Contains(page, []byte("option call: default in A, draft in B")) {
+		t.Error("the page does not name the option")
+	}
+}
+
 // TestPage_ForUsers checks the share, the mark for noise, and that goals can be left out.
 func TestPage_ForUsers(t *testing.T) {
 	r := pageReport(1)

@@ -18,12 +18,24 @@ const Format = 1
 // or comparison.
 type Report struct {
 	Started     time.Time
-	Profile     string // of a suite; ScaleProfile; "": a single workload
+	Profile     string // of a suite; ScaleProfile; ServerProfile; "": a single workload
 	Engine      string // version of the program, if the caller sets it
 	Machine     Machine
 	Results     []Result
 	Rows        []Row
 	Interrupted bool // the run was stopped: figures are of the complete rounds
+
+	// Broker is set if the run loaded a running broker. Engine and Machine then describe the client.
+	Broker *Broker
+}
+
+// ServerProfile is the profile of a report on a running broker.
+const ServerProfile = "server"
+
+// Broker describes the running broker of a report.
+type Broker struct {
+	Address  string `json:"address"`  // HOST:PORT as the client was given it, or several with commas
+	Replicas int    `json:"replicas"` // the replication factor that the topics had
 }
 
 // Others returns the median share of the processors that other programs used during the
@@ -46,11 +58,15 @@ type Result struct {
 	Measured Spread    `json:"measured"`
 	Samples  []float64 `json:"samples"`
 	Ops      []int64   `json:"ops"`   // of each round
-	Bytes    []int64   `json:"bytes"` // of each round
+	Bytes    []int64   `json:"bytes"` // of each round, before compression
 	Seconds  []float64 `json:"seconds"`
 	Latency  *Latency  `json:"latency,omitempty"` // over all rounds
 	P50      []float64 `json:"p50_us,omitempty"`  // of each round
+	P99      []float64 `json:"p99_us,omitempty"`  // of each round
 	P999     []float64 `json:"p999_us,omitempty"` // of each round
+	// Compressed has the Bytes of each round after compression. It is nil without compression, and if
+	// a client does not report them.
+	Compressed []int64 `json:"compressed_bytes,omitempty"`
 	// Others has the share of the processors that other programs used, of each round.
 	Others []float64 `json:"others,omitempty"`
 	// Costs has other costs for each operation, of each round, by their units in Go's
@@ -61,6 +77,25 @@ type Result struct {
 
 // Cost returns the median of one of the Costs, for each operation.
 func (r *Result) Cost(m Metric) float64 { return stats.Median(r.Costs[m]) }
+
+// rates returns the records per second of each round. If the work does not count records, it returns
+// the operations per second.
+func (r *Result) rates() (Metric, []float64) {
+	metric, records := MetricOps, 1
+	switch {
+	case r.Config.Workload == Append:
+		metric, records = MetricRecords, max(r.Config.RecordsPerBatch, 1)
+	case r.Side == "broker" && r.Metric != MetricOps: // Its operations are records.
+		metric = MetricRecords
+	}
+	var rates []float64
+	for i := range min(len(r.Ops), len(r.Seconds)) {
+		if r.Ops[i] > 0 && r.Seconds[i] > 0 {
+			rates = append(rates, float64(r.Ops[i])*float64(records)/r.Seconds[i])
+		}
+	}
+	return metric, rates
+}
 
 // Row compares a measured figure with a goal. Fields without a value are nil: the row has
 // no reference, or was interrupted before its first round.
@@ -104,9 +139,12 @@ func (r *Report) add(c *Config, all []series, interrupted bool) {
 		for _, one := range s.samples {
 			result.Ops, result.Bytes = append(result.Ops, one.ops), append(result.Bytes, one.bytes)
 			result.Others = append(result.Others, one.others)
+			if one.compressed > 0 {
+				result.Compressed = append(result.Compressed, one.compressed)
+			}
 		}
 		if s.samples[0].latency != nil {
-			result.P50, result.P999 = s.values(MetricP50), s.values(MetricP999)
+			result.P50, result.P99, result.P999 = s.values(MetricP50), s.values(MetricP99), s.values(MetricP999)
 			merged := newHistogram()
 			for _, one := range s.samples {
 				merged.Merge(one.latency)
@@ -153,10 +191,11 @@ type runLine struct {
 	Engine      string    `json:"engine,omitempty"`
 	Machine     Machine   `json:"machine"`
 	Interrupted bool      `json:"interrupted"`
+	Broker      *Broker   `json:"broker,omitempty"`
 }
 
 func (r *Report) runLine() runLine {
-	return runLine{Format, r.Started, r.Profile, r.Engine, r.Machine, r.Interrupted}
+	return runLine{Format, r.Started, r.Profile, r.Engine, r.Machine, r.Interrupted, r.Broker}
 }
 
 // WriteGo writes the results in the format of Go's benchmarks, one line per round, for
@@ -188,6 +227,9 @@ func (r *Result) goLine(n, procs int) string {
 	}
 	if r.P50 != nil {
 		figure(r.P50[n]*1e3, "p50-ns/op")
+		if r.P99 != nil {
+			figure(r.P99[n]*1e3, "p99-ns/op")
+		}
 		figure(r.P999[n]*1e3, "p99.9-ns/op")
 	}
 	for _, cost := range CostNames() {

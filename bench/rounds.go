@@ -23,6 +23,7 @@ type side interface {
 // sample is the result of one round.
 type sample struct {
 	ops, bytes int64
+	compressed int64 // what bytes are after compression; 0: there is no compression
 	elapsed    time.Duration
 	latency    *hdrhistogram.Histogram // nil: the latency of single operations was not measured
 	value      float64                 // the figure of a metric without a constant
@@ -44,6 +45,7 @@ const (
 	MetricMBps    Metric = "MB/s" // 10^6 bytes
 	MetricOps     Metric = "ops/s"
 	MetricP50     Metric = "p50 µs"
+	MetricP99     Metric = "p99 µs"
 	MetricP999    Metric = "p99.9 µs"
 	MetricSeconds Metric = "s"
 )
@@ -61,13 +63,15 @@ func (s *sample) metric(m Metric) float64 {
 		return perSecond(s.ops, s.elapsed)
 	case MetricSeconds:
 		return s.elapsed.Seconds()
-	case MetricP50, MetricP999:
+	case MetricP50, MetricP99, MetricP999:
 		l := latencyOf(s.latency)
 		switch {
 		case l == nil:
 			return 0
 		case m == MetricP50:
 			return l.P50
+		case m == MetricP99:
+			return l.P99
 		}
 		return l.P999
 	}

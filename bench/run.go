@@ -18,6 +18,9 @@ func Run(ctx context.Context, w *Workspace, c Config) (*Report, error) {
 	if err != nil {
 		return r, err
 	}
+	if err := w.removeTrials(); err != nil { // The runs of a series need no more space than the largest.
+		return r, err
+	}
 	estimate := c.Estimate()
 	if err := w.Check(estimate.Disk); err != nil {
 		return r, err

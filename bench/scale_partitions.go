@@ -13,7 +13,7 @@ import (
 var partitionWorks = []scaledWork{
 	{"create-topic", "create a topic", "partition", GrowthLinear, GrowthLinear},
 	{"transaction", "transaction with a record in every partition", "partition", GrowthLinear, GrowthLinear},
-	{"transaction-os", "the same in a topic at level os, with a store at level fsync", "partition", GrowthLinear, GrowthLinear},
+	{"transaction-os", "the same with os durability, in a store with fsync durability", "partition", GrowthLinear, GrowthLinear},
 	{"new-reader", "create a reader of all partitions", "partition", GrowthLinear, GrowthLinear},
 	{"next", "read a record that arrives in one of the partitions", "partition", GrowthConstant, GrowthConstant},
 	{"open", "open the store after a clean stop", "partition", GrowthLinear, GrowthLinear},

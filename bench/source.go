@@ -17,6 +17,8 @@ type source struct {
 	producers int64 // 0: no producer id; otherwise this many producers take turns
 	firstID   int64
 	repeat    bool // repeat the first batch of each producer
+	// compressed is the batch of which all batches are copies; nil: they are built from value.
+	compressed *compressedBatch
 
 	builder batch.Builder
 	count   int64 // batches built since restart
@@ -58,13 +60,13 @@ func (s *source) fill(size int64) error {
 	if s.left() > 0 {
 		return nil
 	}
-	if s.producers == 0 && len(s.ends) > 0 && int64(len(s.arena)) >= size {
+	if s.producers == 0 && len(s.ends) > 0 && s.filled() >= size {
 		s.taken = 0 // without sequences the same batches can be used again
 		return nil
 	}
 	s.arena, s.ends, s.taken = s.arena[:0], s.ends[:0], 0
 	now := time.Now().UnixMilli()
-	for len(s.ends) < s.least || int64(len(s.arena)) < size {
+	for len(s.ends) < s.least || s.filled() < size {
 		if err := s.add(now); err != nil {
 			return err
 		}
@@ -72,7 +74,23 @@ func (s *source) fill(size int64) error {
 	return nil
 }
 
-func (s *source) add(now int64) (err error) {
+// filled returns the bytes of the batches of the last fill, before compression.
+func (s *source) filled() int64 {
+	if s.compressed != nil {
+		return int64(len(s.ends)) * s.compressed.plainBytes
+	}
+	return int64(len(s.arena))
+}
+
+// valueAt returns the value of record i of each batch.
+func (s *source) valueAt(i int) []byte {
+	if s.compressed != nil {
+		return s.compressed.values[i]
+	}
+	return s.value
+}
+
+func (s *source) add(now int64) error {
 	o := batch.Plain
 	if s.producers > 0 {
 		o.Producer = batch.Producer{ID: s.firstID + s.count%s.producers}
@@ -82,16 +100,26 @@ func (s *source) add(now int64) (err error) {
 		}
 		o.BaseSequence = int32(turn * int64(s.records) & 0x7fffffff)
 	}
-	s.builder.Reset(s.arena, o)
-	for range s.records {
-		s.builder.Add(now, nil, s.value)
-	}
-	if s.arena, err = s.builder.Finish(); err != nil {
+	if err := s.build(o, now); err != nil {
 		return err
 	}
 	s.ends = append(s.ends, len(s.arena))
 	s.count++
 	return nil
+}
+
+// build appends a batch to the arena.
+func (s *source) build(o batch.BuilderOptions, now int64) (err error) {
+	if s.compressed != nil {
+		s.arena = s.compressed.appendCopy(s.arena, o.Producer, o.BaseSequence)
+		return nil
+	}
+	s.builder.Reset(s.arena, o)
+	for range s.records {
+		s.builder.Add(now, nil, s.value)
+	}
+	s.arena, err = s.builder.Finish()
+	return err
 }
 
 // next returns the next batch, which is valid until fill. There must be one left.

@@ -63,6 +63,7 @@ func (p *process) add(w *work, a *answer) error {
 		return fmt.Errorf("%s: latencies: %w", p.peer.title, err)
 	}
 	r.P50, r.P999 = append(r.P50, microseconds(h, 50)), append(r.P999, microseconds(h, 99.9))
+	r.P99 = append(r.P99, microseconds(h, 99))
 	if p.latency == nil {
 		p.latency = h
 	} else {
