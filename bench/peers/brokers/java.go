@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/oncelog/oncelog/bench"
+	"github.com/oncelog/oncelog/internal/measure/events"
 	"github.com/oncelog/oncelog/internal/measure/loadgen"
 )
 
@@ -41,12 +42,12 @@ func (m *measurement) javaDefaults(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	events := filepath.Join(m.dir, "events.txt")
-	if err := os.WriteFile(events, bytes.Join(loadgen.Events(distinctEvents, recordBytes), []byte("\n")), 0o644); err != nil {
+	payloads := filepath.Join(m.dir, "events.txt")
+	if err := os.WriteFile(payloads, bytes.Join(events.Values(distinctEvents, recordBytes), []byte("\n")), 0o644); err != nil {
 		return err
 	}
 	p := &javaProducer{topic: m.topic, observer: all[0]}
-	tool := m.java(ctx, "org.apache.kafka.tools.ProducerPerformance", "--topic", m.topic, "--payload-file", events,
+	tool := m.java(ctx, "org.apache.kafka.tools.ProducerPerformance", "--topic", m.topic, "--payload-file", payloads,
 		"--num-records", "10000000", "--throughput", "-1", "--producer-props", "bootstrap.servers="+m.broker.nodes[0].address)
 	if err := p.start(tool, nil); err != nil {
 		return fmt.Errorf("start the Java producer: %w", err)

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/oncelog/oncelog/bench"
-	"github.com/oncelog/oncelog/internal/measure/loadgen"
+	"github.com/oncelog/oncelog/internal/measure/events"
 )
 
 const (
@@ -52,7 +52,7 @@ func (m *measurement) franzDefaults(ctx context.Context) error {
 		client: func(o ...kgo.Opt) (*kgo.Client, error) {
 			return kgo.NewClient(append(o, kgo.SeedBrokers(m.broker.nodes[0].address))...)
 		},
-		values:   loadgen.Events(distinctEvents, recordBytes),
+		values:   events.Values(distinctEvents, recordBytes),
 		produced: producedDefaults, consumed: consumedDefaults, cost: "  processor time for a GiB of both, with defaults",
 	})
 }

@@ -235,7 +235,7 @@ func (m *measurement) transactions(ctx context.Context, clients int) error {
 	if err != nil {
 		return err
 	}
-	load := loadgen.Transactions{Value: make([]byte, 100), Records: 1, Timeout: startMax}
+	load := loadgen.Transactions{Values: [][]byte{make([]byte, 100)}, Timeout: startMax}
 	if _, err := load.Run(ctx, all, 0); err != nil { // the first one gets a producer id
 		return err
 	}

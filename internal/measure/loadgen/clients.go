@@ -32,8 +32,7 @@ func Each(ctx context.Context, n int, do func(ctx context.Context, i int) error)
 
 // Transactions is a load of one transaction after another.
 type Transactions struct {
-	Value   []byte
-	Records int           // in each transaction
+	Values  [][]byte      // of the records of each transaction
 	Timeout time.Duration // for each transaction
 }
 
@@ -41,6 +40,10 @@ type Transactions struct {
 // one. After an error, close the clients and call Abort.
 func (l Transactions) Run(ctx context.Context, clients []*kgo.Client, length time.Duration) (*Tally, error) {
 	tally := NewTally()
+	bytes := int64(0)
+	for _, value := range l.Values {
+		bytes += int64(len(value))
+	}
 	until := time.Now().Add(length)
 	return tally, Each(ctx, len(clients), func(ctx context.Context, i int) error {
 		for more := true; more; more = time.Now().Before(until) {
@@ -48,7 +51,7 @@ func (l Transactions) Run(ctx context.Context, clients []*kgo.Client, length tim
 			if err := l.commitOne(ctx, clients[i]); err != nil {
 				return err
 			}
-			tally.add(int64(l.Records), int64(l.Records*len(l.Value)), time.Since(began))
+			tally.add(int64(len(l.Values)), bytes, time.Since(began))
 		}
 		return nil
 	})
@@ -60,20 +63,20 @@ func (l Transactions) commitOne(ctx context.Context, c *kgo.Client) error {
 	if err := c.BeginTransaction(); err != nil {
 		return err
 	}
-	if err := produceAll(ctx, c, l.Value, l.Records); err != nil {
+	if err := produceAll(ctx, c, l.Values...); err != nil {
 		return err
 	}
 	return c.EndTransaction(ctx, kgo.TryCommit)
 }
 
-// produceAll sends a value several times, and waits for the acknowledgements. Unlike ProduceSync, it
+// produceAll sends a record for each value, and waits for the acknowledgements. Unlike ProduceSync, it
 // returns when ctx ends even if a request is in flight.
-func produceAll(ctx context.Context, c *kgo.Client, value []byte, records int) error {
-	results := make(chan error, records)
-	for range records {
+func produceAll(ctx context.Context, c *kgo.Client, values ...[]byte) error {
+	results := make(chan error, len(values))
+	for _, value := range values {
 		c.Produce(ctx, &kgo.Record{Value: value}, func(_ *kgo.Record, err error) { results <- err })
 	}
-	for range records {
+	for range values {
 		select {
 		case err := <-results:
 			if err != nil {
@@ -112,6 +115,8 @@ type EndToEnd struct {
 	RecordBytes int // at least StampBytes
 	Rate        int // records per second
 	Timeout     time.Duration
+	// Values have the bytes after the time, and are used repeatedly. Without them, these bytes are zeros.
+	Values [][]byte
 	// Wait waits until a record is due, and returns the time from which its latency counts.
 	Wait func(due time.Time) time.Time
 }
@@ -137,6 +142,9 @@ func (l EndToEnd) Run(ctx context.Context, producer, consumer *kgo.Client, lengt
 		for i := 0; i < records && ctx.Err() == nil; i++ {
 			from := l.Wait(began.Add(time.Duration(float64(i) / float64(l.Rate) * float64(time.Second))))
 			value := make([]byte, l.RecordBytes)
+			if len(l.Values) > 0 {
+				copy(value, l.Values[i%len(l.Values)])
+			}
 			binary.LittleEndian.PutUint64(value, uint64(from.Sub(began)))
 			producer.Produce(ctx, &kgo.Record{Value: value}, produced)
 		}
@@ -148,7 +156,7 @@ func (l EndToEnd) Run(ctx context.Context, producer, consumer *kgo.Client, lengt
 func (l EndToEnd) connect(ctx context.Context, producer, consumer *kgo.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, l.Timeout)
 	defer cancel()
-	if err := produceAll(ctx, producer, make([]byte, l.RecordBytes), 1); err != nil {
+	if err := produceAll(ctx, producer, make([]byte, l.RecordBytes)); err != nil {
 		return err
 	}
 	return l.receive(ctx, consumer, 1, time.Now(), nil)

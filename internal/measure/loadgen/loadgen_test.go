@@ -68,7 +68,7 @@ func TestConn_SilentBroker(t *testing.T) {
 func TestAbort(t *testing.T) {
 	b := brokertest.Start(t, "load")
 	producer := clientOf(t, b.Addr(), kgo.TransactionalID("id"), kgo.DefaultProduceTopic("load"), kgo.TransactionTimeout(10*time.Minute))
-	must(t, errors.Join(producer.BeginTransaction(), produceAll(t.Context(), producer, nil, 1)))
+	must(t, errors.Join(producer.BeginTransaction(), produceAll(t.Context(), producer, nil)))
 	before := b.Store().Transactions().Metrics().Ongoing
 	must(t, Abort(t.Context(), clientOf(t, b.Addr()), "id"))
 	if after := b.Store().Transactions().Metrics().Ongoing; before != 1 || after != 0 {

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
-	"math/rand/v2"
 	"net"
 	"strconv"
 	"time"
@@ -15,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/measure/events"
 )
 
 // retryPause is the time between two attempts of a request.
@@ -139,28 +138,7 @@ func layoutOf(response *kmsg.MetadataResponse) (Layout, error) {
 	return l, kerr.ErrorForCode(topic.ErrorCode)
 }
 
-// Events returns different values like events in JSON, which compress to about a third.
-func Events(records, size int) [][]byte {
-	random, values := rand.New(rand.NewPCG(1, 2)), make([][]byte, records)
-	for i := range values {
-		var value []byte
-		for len(value) < size {
-			value = fmt.Appendf(value, `{"order":%d,"customer":"%08x","state":"paid","currency":"EUR","cents":%d},`,
-				random.IntN(math.MaxInt32), random.Uint32(), random.IntN(100_000))
-		}
-		values[i] = value[:size]
-	}
-	return values
-}
-
-// EventBatch returns a batch with the values of Events.
+// EventBatch returns a batch of JSON events.
 func EventBatch(codec batch.Codec, records, size int) (batch.Batch, error) {
-	options, now := batch.Plain, time.Now().UnixMilli()
-	options.Codec = codec
-	var builder batch.Builder
-	builder.Reset(nil, options)
-	for _, value := range Events(records, size) {
-		builder.Add(now, nil, value)
-	}
-	return builder.Finish()
+	return events.Batch(codec, events.Values(records, size))
 }

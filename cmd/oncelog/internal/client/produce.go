@@ -101,11 +101,14 @@ const (
 	transactionTimeout = 10 * time.Minute
 )
 
+// Compressions has the codecs of a client by Kafka's names.
+var Compressions = map[string]kgo.CompressionCodec{
+	"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
+}
+
 // parse checks the flags, and returns the options of the client.
 func (p *producing) parse(headers []string, codec string, onePartition bool) ([]kgo.Opt, error) {
-	compression, known := map[string]kgo.CompressionCodec{
-		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
-	}[strings.ToLower(codec)]
+	compression, known := Compressions[strings.ToLower(codec)]
 	switch {
 	case p.topic == "":
 		return nil, errors.New("produce needs --topic")

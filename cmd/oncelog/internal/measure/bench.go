@@ -29,7 +29,6 @@ func NewCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "bench",
 		Short:   "Benchmark the engine on this machine, or a running broker",
-		Long:    benchHelp,
 		Example: benchExamples,
 		Args:    ui.UnknownCommand,
 	}
@@ -50,6 +49,7 @@ type benchRun struct {
 	page                 benchPage
 	keep                 bool
 	config               bench.Config
+	series               []seriesRow // set by the measurement, if it is a series
 }
 
 // commonFlags adds the flags that all measuring commands share.
@@ -60,7 +60,7 @@ func (r *benchRun) commonFlags(cmd *cobra.Command) {
 	f.StringVarP(&r.format, "output", "o", ui.FormatText, "text, json (one object per line) or go (for benchstat)")
 	r.page.flags(cmd)
 	f.StringVar(&r.profile, "profile", "",
-		"write CPU, heap, mutex and block profiles and a trace to this directory; this slows the benchmark")
+		"write pprof profiles (CPU, heap, mutex, block) and a trace to this `directory`, which slows the benchmark; it does not name a connection")
 }
 
 // flags adds the flags that all commands with rounds of a given length share.
@@ -104,6 +104,7 @@ func (r *benchRun) run(cmd *cobra.Command, estimate bench.Estimate, measure func
 	report, err := r.measure(ctx, cmd, w, measure)
 	if report != nil && (err == nil || len(report.Results)+len(report.Rows) > 0) {
 		report.Engine = ui.Version()
+		out.series = r.series
 		if err := errors.Join(out.report(report), r.page.write(cmd, report, nil)); err != nil {
 			return err
 		}
@@ -143,7 +144,7 @@ func (r *benchRun) measure(ctx context.Context, cmd *cobra.Command, w *bench.Wor
 // prepare sets the options that have no flag.
 func (r *benchRun) prepare(cmd *cobra.Command) *ui.Progress {
 	p := ui.NewProgress(cmd.ErrOrStderr())
-	r.config.Progress = p.Text
+	r.config.Progress = func(text string) { p.Text(withDurability(text)) }
 	r.config.Crash = crashChild
 	r.config.AfterPowerLoss = anotherBoot{vfs.Wrapper{FS: vfs.Machine()}}
 	return p

@@ -3,6 +3,7 @@ package measure
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 
 	"github.com/spf13/cobra"
@@ -41,18 +42,12 @@ func newBenchCompareCommand() *cobra.Command {
 			if err != nil {
 				return &ui.ExitError{Code: ui.ExitFailed, Err: trimPackage(err)}
 			}
-			for _, n := range c.Notes {
-				fmt.Fprintf(cmd.ErrOrStderr(), "oncelog: %s\n", n)
+			showNotes(cmd.ErrOrStderr(), c, args[0], args[1], format != ui.FormatText)
+			if format == ui.FormatText {
+				showComparison(out.Writer(), c, args[0], args[1])
+			} else {
+				showDifferences(out, c)
 			}
-			for _, only := range []struct {
-				in    string
-				names []string
-			}{{args[0], c.OnlyA}, {args[1], c.OnlyB}} {
-				for _, name := range only.names {
-					fmt.Fprintf(cmd.ErrOrStderr(), "oncelog: only in %s: %s\n", only.in, name)
-				}
-			}
-			showDifferences(out, c)
 			return errors.Join(out.Flush(), page.write(cmd, reports[1], reports[0]))
 		},
 	}
@@ -75,36 +70,21 @@ func readReport(name string) (*bench.Report, error) {
 	return r, nil
 }
 
-func showDifferences(out *ui.Output, c *bench.Comparison) {
-	for _, d := range c.Differences {
-		out.Begin("difference")
-		out.String("name", d.Name)
-		out.String("side", d.Side)
-		out.String("unit", string(d.Metric))
-		addSpread(out, "a", d.A)
-		addSpread(out, "b", d.B)
-		addDecimal(out, "change", d.Change, fmt.Sprintf("%+.1f%%", 100*d.Change))
-		addDecimal(out, "p", d.P, fmt.Sprintf("%.3f", d.P))
-		out.String("verdict", string(d.Verdict))
-		out.End()
+// showNotes prints what else differs between the runs. The text names the options itself.
+func showNotes(stderr io.Writer, c *bench.Comparison, a, b string, withOptions bool) {
+	const prefix = "oncelog: "
+	for _, o := range c.Options {
+		if withOptions {
+			writeWrapped(stderr, prefix, "the runs differ in --"+o.String(), " ")
+		}
 	}
-}
-
-// addSpread adds the median and the range of several rounds.
-func addSpread(o *ui.Output, name string, s bench.Spread) {
-	if o.JSON {
-		o.Object(name, s)
-		return
+	for _, note := range c.Notes {
+		writeWrapped(stderr, prefix, note, " ")
 	}
-	o.Cell(name, decimalText(s.Median), true)
-	o.Cell("range", fmt.Sprintf("%s … %s", decimalText(s.Min), decimalText(s.Max)), false)
-}
-
-// addDecimal adds a fraction: with full precision in JSON, as text in a table.
-func addDecimal(o *ui.Output, name string, v float64, text string) {
-	if o.JSON {
-		o.Object(name, v)
-		return
+	for _, name := range c.OnlyA {
+		writeWrapped(stderr, prefix, "only in "+a+": "+shortName(name), "/")
 	}
-	o.Cell(name, text, true)
+	for _, name := range c.OnlyB {
+		writeWrapped(stderr, prefix, "only in "+b+": "+shortName(name), "/")
+	}
 }

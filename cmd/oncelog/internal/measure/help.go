@@ -22,27 +22,42 @@ All their files are in DIR/` + benchDirName + ` (--dir), which is removed at the
 They print how much disk space and time they need, and do not start if there is
 too little space. Each figure is the median of several rounds.
 
-` + benchExitHelp
+--profile has two meanings. With a broker, it names a saved connection, as in
+the other commands. In the benchmarks of the engine, it names a directory for
+pprof profiles.
+
+The flags below are for the run of all four loads on a broker.`
 
 const serverHelp = `Each round creates a topic whose name begins with oncelog-bench-, and deletes
 it, also after an error or Ctrl-C. Other topics are never touched, but the load
-slows down the broker's other clients.
+slows down the broker's other clients. The user needs the ACLs Create, Write,
+Read and Delete on topics with that prefix, and Write on transactional ids with
+that prefix. After kill -9 or a second Ctrl-C, delete the topic yourself.
+
+The values of the records are JSON events, which compress to between a fifth and
+a third in large batches. MB/s counts the bytes before compression.
 
 ` + ui.ClientHelp + "\n\n" + benchExitHelp
 
 const produceLoadHelp = `Measure the throughput of a running broker, and the latency of its produce
-requests. A minimal client sends uncompressed batches with acks=all and without
-idempotence, and keeps five requests in flight on each connection. The latency
-therefore includes the wait behind the four earlier requests.`
+requests. A minimal client sends one prebuilt batch repeatedly, with acks=all
+and without idempotence, so the time includes no compression by the client. It
+keeps five requests in flight on each connection. The latency therefore includes
+the wait behind the four earlier requests. The client counts the bytes of whole
+batches, and stops with an error if a leader changes.`
+
+const produceLoadExamples = `  oncelog bench produce --server localhost:9092 --size 100 --batch 1
+  oncelog bench produce --server localhost:9092 --compression none,lz4,zstd
+  oncelog bench produce --server localhost:9092 --writers 1,4,16 --html p.html`
 
 const consumeLoadHelp = `Measure how fast a running broker serves records, and the latency of its fetch
 requests. Each round first fills a topic, and then reads it repeatedly with a
 minimal client and without a consumer group. The records are recent, so the
-broker usually finds them in its page cache.`
+broker usually finds them in its page cache. The client does not decompress.`
 
 const transactionsLoadHelp = `Measure transactions per second on a running broker, and the time from the start
-of a transaction until its commit is acknowledged. Each producer commits one
-transaction after another.
+of a transaction until its commit is acknowledged. Each producer is a client of
+franz-go, and commits one transaction after another.
 
 Kafka's protocol cannot delete a transactional id. The ids of the benchmark have
 no ongoing transaction when it ends, and the broker forgets them after
@@ -50,7 +65,8 @@ transactional.id.expiration.ms, which is seven days by default.`
 
 const latencyLoadHelp = `Measure the time from a producer to a consumer through a running broker. Records
 are due at a fixed rate, whatever the broker does, so a stall shows in every
-record that it delays. The producer is idempotent, and uses acks=all.`
+record that it delays. Both clients use franz-go. The producer is idempotent,
+and uses acks=all.`
 
 const benchExamples = `  # a first check of this machine, in about four minutes
   oncelog bench suite --dir /var/lib/oncelog
@@ -59,7 +75,10 @@ const benchExamples = `  # a first check of this machine, in about four minutes
   oncelog bench --server localhost:9092
 
   # 16 writers with fsync durability, compared with a plain group commit
-  oncelog bench append --level fsync --writers 16 --limits
+  oncelog bench append --durability fsync --writers 16 --limits
+
+  # a series, with charts of throughput and latency
+  oncelog bench append --writers 1,4,16,64 --html writers.html
 
   # the results as a web page in one file
   oncelog bench suite --html report.html`
@@ -119,22 +138,46 @@ least ten times as long.
 const benchScaleExamples = `  oncelog bench scale
   oncelog bench scale --only transaction,transaction-os --times 10
 
-  # before and after a change
-  oncelog bench scale -o json > before.json
-  oncelog bench scale -o json > after.json
+  # before and after a change; one round shows only fivefold changes of time
+  oncelog bench scale --rounds 3 -o json > before.json
+  oncelog bench scale --rounds 3 -o json > after.json
   oncelog bench compare before.json after.json`
 
 const benchCompareHelp = `Compare two files that 'oncelog bench … -o json' wrote. For each workload in
-both files, the command prints the medians, the ranges, the change, and the
-p-value of a Mann-Whitney test. A change is significant if p is below 0.05.
+both files, the command compares the main figure and the p99 latency, and prints
+the medians, the ranges, the change from A to B, a p-value and a verdict:
+
+  better, worse  the medians differ by at least 5% with p below 0.01, or by at
+                 least 25% with p below 0.05, or all rounds differ fivefold
+  ~              the medians differ by less than 10%, and the rounds are steady
+                 enough to rule out a change by half
+  ?              unknown: the rounds are too few or too noisy, or a reference
+                 program changed enough to explain a change of less than 40%
+
+The p-value comes from a Mann-Whitney test, or from a t-test for three or four
+rounds. Fewer rounds allow no test, and more rounds find smaller changes. Only
+the reference programs of a suite or of --limits show whether the machine itself
+changed its speed between the runs. Without them, repeat both runs before you
+trust a small change.
+
+The runs may differ in options, such as --durability, and the command names
+these. An option that varies within a run, as in a series, must be equal. If
+the main figures have different units, the command compares the rates instead.
 
 Both runs must have used the same CPU, number of cores, architecture, file
 system and disk. A different version of the kernel, Go or oncelog is allowed,
-and is reported.
+and is reported. So is another broker or replication factor.
 
 Exit status: 0 compared, 2 could not compare (wrong usage included).`
 
 const benchCompareExamples = `  oncelog bench compare before.json after.json
   oncelog bench compare before.json after.json --html page.html
+
+  # what an option changes
+  oncelog bench append -o json > plain.json
+  oncelog bench append --call draft -o json > draft.json
+  oncelog bench compare plain.json draft.json
+
+  # only what got worse
   oncelog bench compare -o json before.json after.json |
       jq 'select(.verdict == "worse")'`

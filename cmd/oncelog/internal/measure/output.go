@@ -20,7 +20,8 @@ const formatGo = "go"
 type benchOutput struct {
 	w      io.Writer
 	format string
-	goals  bool // the text of a suite includes the goals and ids
+	goals  bool        // the text of a suite includes the goals and ids
+	series []seriesRow // the text of a workload ends with their table
 }
 
 func newBenchOutput(w io.Writer, format string) (*benchOutput, error) {
@@ -55,7 +56,10 @@ func (b *benchOutput) report(r *bench.Report) error {
 		if err := out.Flush(); err != nil || len(r.Results) == 0 {
 			return err
 		}
-		_, err := io.WriteString(b.w, resultsLegend)
+		if err := showSeries(b.w, "Summary of the series", "ops", b.series); err != nil {
+			return err
+		}
+		_, err := io.WriteString(b.w, resultsLegend+b.compressionNote(r))
 		return err
 	default:
 		_, err := io.WriteString(b.w, suiteText(r, b.goals))
@@ -69,13 +73,29 @@ SIDE is the engine, or a program that it is compared with. MEDIAN and RANGE summ
 the UNIT of the row. P50_US to MAX_US are percentiles of the time of one operation, in µs.
 `
 
+// compressionNote says which bytes a report with compression counts, and how well they compressed.
+func (b *benchOutput) compressionNote(r *bench.Report) string {
+	const counts = "The values are JSON events. MB/s counts the bytes of batches before compression.\n"
+	switch {
+	case !slices.ContainsFunc(r.Results, func(one bench.Result) bool { return one.Compressed != nil }):
+		return ""
+	case len(b.series) > 0:
+		return counts + "COMPRESSED is the share of these bytes that was stored.\n"
+	}
+	return counts + compressedText(&r.Results[0]) + " of these bytes were stored.\n"
+}
+
+// withDurability returns a text with the name of a result as people read it. Saved reports and Go's
+// format keep "level", so that they can be compared with those of all releases.
+func withDurability(text string) string { return strings.ReplaceAll(text, "/level=", "/durability=") }
+
 func showResults(out *ui.Output, r *bench.Report) {
 	name := ""
 	for i := range r.Results {
 		one := &r.Results[i]
 		if one.Name != name {
 			name = one.Name
-			out.File(name)
+			out.File(withDurability(name))
 		}
 		out.Begin("result")
 		out.String("side", one.Side)

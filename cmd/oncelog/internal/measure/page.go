@@ -21,8 +21,12 @@ type benchPage struct {
 	page  bench.Page // with the reports of peers
 }
 
-func (p *benchPage) flags(cmd *cobra.Command) {
+func (p *benchPage) htmlFlag(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&p.name, "html", "", "also write the results to this `file`, as a self-contained web page")
+}
+
+func (p *benchPage) flags(cmd *cobra.Command) {
+	p.htmlFlag(cmd)
 	cmd.Flags().StringArrayVar(&p.peers, "peers", nil, "add the results in this `file` to the web page; "+
 		"'make bench-peers SAVE=file' and 'make bench-kafka SAVE=file' write such files; can be repeated")
 }

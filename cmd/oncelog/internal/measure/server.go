@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"math"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/oncelog/oncelog/bench"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
@@ -18,36 +20,58 @@ import (
 	"github.com/oncelog/oncelog/internal/measure/loadgen"
 )
 
-// serverProfile is the Profile of a report on a running broker.
-const serverProfile = "server"
-
 // serverRun has the options that all loads on a running broker share.
 type serverRun struct {
 	connection           client.Flags
-	format               string
+	format, compression  string
+	page                 benchPage
+	series               ui.Series
 	rounds               int
-	length               time.Duration
+	length, warmup       time.Duration
 	partitions, replicas int
 }
 
+// defaultWarmup is the warm-up of each load, unless its rounds are shorter.
+const defaultWarmup = time.Second
+
+// flags adds the shared flags. Call it after the command's own flags have been added.
 func (s *serverRun) flags(cmd *cobra.Command) {
 	s.connection.Add(cmd)
+	s.page.htmlFlag(cmd)
 	f := cmd.Flags()
+	f.Lookup("profile").Usage += "; it does not write pprof profiles"
 	f.StringVarP(&s.format, "output", "o", ui.FormatText, "text, json (one object per line) or go (for benchstat)")
 	f.IntVar(&s.rounds, "rounds", 3, "number of rounds")
 	f.DurationVar(&s.length, "length", 3*time.Second, "length of a round")
+	f.DurationVar(&s.warmup, "warmup", 0, "run each load this long before its first round; 0 turns it off (default 1s, or --length if that is shorter)")
 	f.IntVar(&s.partitions, "partitions", 6, "partitions of the topic")
 	f.IntVar(&s.replicas, "replicas", 0, "replication factor of the topic (default: that of the broker)")
+	f.StringVar(&s.compression, "compression", "none", "none, gzip, snappy, lz4 or zstd")
+	s.series.Allow(f, seriesFlags...)
 }
 
 // addServerLoads gives the command bench a subcommand for each load, and lets it run all loads itself.
 func addServerLoads(parent *cobra.Command) {
 	all := &serverRun{}
+	size, writers := defaultRecordBytes, 1
+	parent.Flags().Var(ui.IntSizeFlag{Size: &size}, "size", "size of a record's value")
+	parent.Flags().IntVar(&writers, "writers", writers, "connections for each partition in produce, and producers in transactions")
 	all.flags(parent)
+	parent.Long = benchHelp + "\n\n" + seriesHelp(&all.series) + "\n\n" + benchExitHelp
+	allLoads := func() []*serverLoad {
+		loads := serverLoads()
+		for _, l := range loads {
+			l.size = size
+			if l.hasWriters {
+				l.writers = writers
+			}
+		}
+		return loads
+	}
 	parent.RunE = func(cmd *cobra.Command, _ []string) error {
 		switch {
 		case all.connection.Given():
-			return all.run(cmd, serverLoads()...)
+			return all.run(cmd, allLoads)
 		case cmd.Flags().NFlag() > 0: // A default connection alone never starts a load.
 			return ui.UsageError(cmd, errors.New("name a benchmark, such as 'oncelog bench suite', or a broker with --server"))
 		}
@@ -58,14 +82,16 @@ func addServerLoads(parent *cobra.Command) {
 		cmd := &cobra.Command{
 			Use:     l.name,
 			Short:   l.short,
-			Long:    l.long + "\n\n" + serverHelp,
 			Example: fmt.Sprintf("  oncelog bench %s --server localhost:9092\n%s", l.name, l.example),
 			Args:    ui.Usage(cobra.NoArgs),
-			RunE:    func(cmd *cobra.Command, _ []string) error { return s.run(cmd, l) },
+			RunE: func(cmd *cobra.Command, _ []string) error {
+				return s.run(cmd, func() []*serverLoad { return []*serverLoad{new(*l)} })
+			},
 		}
-		s.flags(cmd)
 		cmd.Flags().Var(ui.IntSizeFlag{Size: &l.size}, "size", "size of a record's value")
 		l.flags(cmd.Flags(), l)
+		s.flags(cmd)
+		cmd.Long = l.long + "\n\n" + seriesHelp(&s.series) + "\n\n" + serverHelp
 		parent.AddCommand(cmd)
 	}
 }
@@ -93,7 +119,7 @@ func (s *serverRun) check(l *serverLoad) error {
 		value, least, most int
 	}{
 		{"--rounds", s.rounds, 1, 1000},
-		{"--partitions", s.partitions, 1, 1000},
+		{"--partitions", l.partitions, 1, 1000},
 		{"--replicas", s.replicas, 0, math.MaxInt16},
 		{"--size", l.size, loadgen.StampBytes, batchMax},
 		{"--batch", l.batch, 1, min(10_000, batchMax/max(l.size, 1))},
@@ -108,25 +134,56 @@ func (s *serverRun) check(l *serverLoad) error {
 	if s.length <= 0 || s.length > 24*time.Hour {
 		return fmt.Errorf("--length is %v, want a time such as 3s, and at most 24h", s.length)
 	}
+	if s.warmup < 0 || s.warmup > time.Hour {
+		return fmt.Errorf("--warmup is %v, want a time such as 30s, and at most 1h", s.warmup)
+	}
+	if _, known := l.codec(); !known {
+		return fmt.Errorf("--compression %q is unknown, want none, gzip, snappy, lz4 or zstd", l.compression)
+	}
 	if l.bytes <= 0 {
 		return errors.New("--bytes is 0, want a size such as 512MiB")
 	}
 	return nil
 }
 
-// run measures the loads, and prints the results of all completed rounds.
-func (s *serverRun) run(cmd *cobra.Command, loads ...*serverLoad) error {
-	out, err := newBenchOutput(cmd.OutOrStdout(), s.format)
-	for _, l := range loads {
-		if err == nil && !cmd.Flags().Changed("batch") { // Large records must not make the default invalid.
-			l.batch = max(1, min(l.batch, defaultBatchBytes/max(l.size, 1)))
-		}
-		if err == nil {
-			err = s.check(l)
-		}
+// plan returns the loads to measure, each with a combination of the series. Those of one kind are
+// neighbours. The function current returns new loads with the values that the flags' variables have.
+func (s *serverRun) plan(cmd *cobra.Command, current func() []*serverLoad) ([]*serverLoad, error) {
+	if !cmd.Flags().Changed("warmup") {
+		s.warmup = min(defaultWarmup, s.length)
 	}
+	byKind := make([][]*serverLoad, len(current()))
+	err := s.series.Each(func(point []ui.Choice) error {
+		for kind, l := range current() {
+			l.partitions, l.compression, l.length = s.partitions, s.compression, s.length
+			l.point = slices.DeleteFunc(slices.Clone(point), func(c ui.Choice) bool { return c.Flag == "writers" && !l.hasWriters })
+			if !cmd.Flags().Changed("batch") { // Large records must not make the default invalid.
+				l.batch = max(1, min(l.batch, defaultBatchBytes/max(l.size, 1)))
+			}
+			if err := s.check(l); err != nil {
+				return err
+			}
+			if !slices.ContainsFunc(byKind[kind], func(planned *serverLoad) bool { return slices.Equal(planned.point, l.point) }) {
+				byKind[kind] = append(byKind[kind], l)
+			}
+		}
+		return nil
+	})
+	return slices.Concat(byKind...), err
+}
+
+// run measures the loads, and prints the results of all completed rounds.
+func (s *serverRun) run(cmd *cobra.Command, current func() []*serverLoad) error {
+	out, err := newBenchOutput(cmd.OutOrStdout(), s.format)
 	if err != nil {
 		return ui.UsageError(cmd, err)
+	}
+	loads, err := s.plan(cmd, current)
+	if err != nil {
+		return ui.UsageError(cmd, err)
+	}
+	if err := s.page.check(); err != nil {
+		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
 	}
 	ctx, stop := ui.Interruptible(cmd.Context())
 	defer stop()
@@ -138,22 +195,21 @@ func (s *serverRun) run(cmd *cobra.Command, loads ...*serverLoad) error {
 	s.connection.Announce()
 	ui.Note(cmd.ErrOrStderr(), "each round creates and deletes a topic %s-N", target.prefix)
 
-	report := &bench.Report{Started: time.Now(), Profile: serverProfile, Engine: ui.Version(), Machine: bench.Machine{
+	report := &bench.Report{Started: time.Now(), Profile: bench.ServerProfile, Engine: ui.Version(), Machine: bench.Machine{
 		Cores: runtime.NumCPU(), GOMAXPROCS: runtime.GOMAXPROCS(0), Arch: runtime.GOARCH, OS: runtime.GOOS, Go: runtime.Version()}}
-	var text strings.Builder
 	progress := ui.NewProgress(cmd.ErrOrStderr())
 	for i := 0; i < len(loads) && err == nil; i++ {
 		var rounds []serverRound
 		if rounds, err = target.measure(ctx, loads[i], progress); len(rounds) > 0 {
-			result := s.result(loads[i], rounds, err != nil)
-			report.Results = append(report.Results, result)
-			showServerResult(&text, loads[i], &result)
+			report.Results = append(report.Results, s.result(loads[i], rounds, err != nil))
 		}
 	}
 	progress.Done()
 	report.Interrupted = ctx.Err() != nil
 	if len(report.Results) > 0 {
-		err = errors.Join(err, out.serverReport(report, target.describe(), text.String()))
+		seeds, _ := target.admin.OptValue(kgo.SeedBrokers).([]string)
+		report.Broker = &bench.Broker{Address: strings.Join(seeds, ","), Replicas: target.layout.Replicas}
+		err = errors.Join(err, out.serverReport(report, target.describe(loads), loads), s.page.write(cmd, report, nil))
 	}
 	switch {
 	case target.leftBehind != nil:

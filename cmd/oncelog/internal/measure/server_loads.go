@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/bench"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/measure/events"
 	"github.com/oncelog/oncelog/internal/measure/loadgen"
 )
 
@@ -23,10 +24,17 @@ type serverLoad struct {
 	title                      func(l *serverLoad) string
 	flags                      func(f *pflag.FlagSet, l *serverLoad)
 	round                      func(t *target, ctx context.Context, l *serverLoad) (serverRound, error)
+	hasWriters                 bool // the flag --writers applies
 
-	size, batch, writers, readers, rate int
-	bytes                               int64
+	size, batch, writers, readers, rate, partitions int
+	bytes                                           int64
+	compression                                     string
+	length                                          time.Duration // of a round
+	point                                           []ui.Choice   // the values of a series that these settings have
 }
+
+// defaultRecordBytes is the default size of a record's value.
+const defaultRecordBytes = 1 << 10
 
 // defaultBatchBytes limits the size of a batch unless --batch is given.
 const defaultBatchBytes = 64 << 10
@@ -35,7 +43,7 @@ const defaultBatchBytes = 64 << 10
 func serverLoads() []*serverLoad {
 	all := []*serverLoad{{
 		name: "produce", short: "Measure how fast a running broker accepts records",
-		long: produceLoadHelp, example: "  oncelog bench produce --server localhost:9092 --size 100 --batch 1",
+		long: produceLoadHelp, example: produceLoadExamples, hasWriters: true,
 		metric: bench.MetricMBps, operation: "request", round: (*target).produce, batch: 64,
 		title: func(l *serverLoad) string {
 			return fmt.Sprintf("Produce: %s per partition, %s, acks=all", counted(l.writers, "connection"), l.records("batch"))
@@ -57,7 +65,7 @@ func serverLoads() []*serverLoad {
 		},
 	}, {
 		name: "transactions", short: "Measure transactions on a running broker",
-		long: transactionsLoadHelp, example: "  oncelog bench transactions --server localhost:9092 --writers 64",
+		long: transactionsLoadHelp, example: "  oncelog bench transactions --server localhost:9092 --writers 1,8,64", hasWriters: true,
 		metric: bench.MetricOps, operation: "transaction", round: (*target).transactions, batch: 1,
 		title: func(l *serverLoad) string {
 			return fmt.Sprintf("Transactions: %s, %s", counted(l.writers, "producer"), l.records("transaction"))
@@ -76,52 +84,94 @@ func serverLoads() []*serverLoad {
 		flags: func(f *pflag.FlagSet, l *serverLoad) { f.IntVar(&l.rate, "rate", l.rate, "records per second") },
 	}}
 	for _, l := range all {
-		l.size, l.writers, l.readers, l.rate, l.bytes = 1<<10, 1, 1, 1000, 512<<20
+		l.size, l.writers, l.readers, l.rate, l.bytes = defaultRecordBytes, 1, 1, 1000, 512<<20
 	}
 	return all
 }
 
 func (l *serverLoad) batchFlags(f *pflag.FlagSet) {
 	f.IntVar(&l.batch, "batch", l.batch, "records per batch; without this flag, a batch has at most 64KiB")
-	f.Var(ui.SizeFlag{Size: &l.bytes}, "bytes", "stop producing after this many bytes in a round")
+	f.Var(ui.SizeFlag{Size: &l.bytes}, "bytes", "stop producing after this many bytes in a round, counted before compression")
 }
 
 func (l *serverLoad) records(per string) string {
 	return fmt.Sprintf("%s of %s per %s", counted(l.batch, "record"), ui.SizeText(int64(l.size)), per)
 }
 
+// codec returns the codec of the load's compression, and whether there is one with that name.
+func (l *serverLoad) codec() (_ batch.Codec, known bool) {
+	for c := batch.CodecNone; c <= batch.CodecZstd; c++ {
+		if c.String() == l.compression {
+			return c, true
+		}
+	}
+	return batch.CodecNone, false
+}
+
+func (l *serverLoad) compresses() bool { return l.compression != batch.CodecNone.String() }
+
+// loadBatch is the batch that the minimal client sends repeatedly. It is compressed only once.
+type loadBatch struct {
+	batch.Batch
+	plainBytes int64 // its size without compression
+}
+
+func (l *serverLoad) newBatch() (loadBatch, error) {
+	values := events.Values(l.batch, l.size)
+	plain, err := events.Batch(batch.CodecNone, values)
+	if err != nil {
+		return loadBatch{}, err
+	}
+	codec, _ := l.codec() // check has refused an unknown one.
+	sent, err := events.Batch(codec, values)
+	return loadBatch{Batch: sent, plainBytes: int64(len(plain))}, err
+}
+
+// countPlain adds to a round of such batches how many bytes they have before compression.
+func (b loadBatch) countPlain(round serverRound) serverRound {
+	if b.Codec() != batch.CodecNone && round.Tally != nil {
+		_, records, _ := round.Totals()
+		round.plainBytes = records / int64(b.RecordCount()) * b.plainBytes
+	}
+	return round
+}
+
 func (t *target) produce(ctx context.Context, l *serverLoad) (serverRound, error) {
-	round, _, err := t.fill(ctx, l)
-	return round, err
+	records, err := l.newBatch()
+	if err != nil {
+		return serverRound{}, err
+	}
+	round, _, err := t.fill(ctx, l, records)
+	return records.countPlain(round), err
 }
 
 // fill produces for a round, and also returns the end offset of each partition.
-func (t *target) fill(ctx context.Context, l *serverLoad) (serverRound, []int64, error) {
-	records, err := loadgen.EventBatch(batch.CodecNone, l.batch, l.size)
-	if err != nil {
-		return serverRound{}, nil, err
-	}
+func (t *target) fill(ctx context.Context, l *serverLoad, records loadBatch) (serverRound, []int64, error) {
 	addresses := slices.Repeat(t.layout.Leaders, l.writers)
-	most, batches := max(1, int(l.bytes/int64(len(addresses)*len(records)))), make([]int, len(addresses))
-	round, err := t.withConns(ctx, addresses, func(i int, c *loadgen.Conn, until time.Time) (err error) {
-		batches[i], err = c.Produce(t.topic, int32(i%t.partitions), records, most, until)
+	most, batches := max(1, int(l.bytes/(int64(len(addresses))*records.plainBytes))), make([]int, len(addresses))
+	round, err := t.withConns(ctx, l, addresses, func(i int, c *loadgen.Conn, until time.Time) (err error) {
+		batches[i], err = c.Produce(t.topic, int32(i%l.partitions), records.Batch, most, until)
 		return err
 	})
-	ends := make([]int64, t.partitions)
+	ends := make([]int64, l.partitions)
 	for i, n := range batches {
-		ends[i%t.partitions] += int64(n * l.batch)
+		ends[i%l.partitions] += int64(n * l.batch)
 	}
 	return round, ends, err
 }
 
 // consume fills the topic, and reads it repeatedly. A consumer has a connection to each leader.
 func (t *target) consume(ctx context.Context, l *serverLoad) (serverRound, error) {
-	_, ends, err := t.fill(ctx, l)
+	records, err := l.newBatch()
+	if err != nil {
+		return serverRound{}, err
+	}
+	_, ends, err := t.fill(ctx, l, records)
 	if err != nil {
 		return serverRound{}, err
 	}
 	addresses := slices.Repeat(slices.Compact(slices.Sorted(slices.Values(t.layout.Leaders))), l.readers)
-	return t.withConns(ctx, addresses, func(i int, c *loadgen.Conn, until time.Time) (err error) {
+	round, err := t.withConns(ctx, l, addresses, func(i int, c *loadgen.Conn, until time.Time) (err error) {
 		led := make([]int64, len(ends)) // Partitions of other leaders count as empty.
 		for p, leader := range t.layout.Leaders {
 			if leader == addresses[i] {
@@ -133,6 +183,7 @@ func (t *target) consume(ctx context.Context, l *serverLoad) (serverRound, error
 		}
 		return err
 	})
+	return records.countPlain(round), err
 }
 
 func (t *target) transactions(ctx context.Context, l *serverLoad) (_ serverRound, err error) {
@@ -148,28 +199,32 @@ func (t *target) transactions(ctx context.Context, l *serverLoad) (_ serverRound
 	}()
 	for i := range l.writers {
 		id := fmt.Sprint(t.prefix, "-producer-", i+1) // All rounds use the same ids, because none can be deleted.
-		c, err := t.client(kgo.TransactionalID(id))
+		c, err := t.client(l, kgo.TransactionalID(id))
 		if err != nil {
 			return serverRound{}, err
 		}
 		clients, ids = append(clients, c), append(ids, id)
 	}
-	load := loadgen.Transactions{Value: make([]byte, l.size), Records: l.batch, Timeout: t.connection.Timeout}
+	load := loadgen.Transactions{Values: events.Values(l.batch, l.size), Timeout: t.connection.Timeout}
 	if _, err := load.Run(ctx, clients, 0); err != nil { // The first transaction gets a producer id.
 		return serverRound{}, err
 	}
 	began := time.Now()
-	tally, err := load.Run(ctx, clients, t.length)
-	return serverRound{tally, time.Since(began)}, err
+	tally, err := load.Run(ctx, clients, l.length)
+	return serverRound{Tally: tally, elapsed: time.Since(began)}, err
 }
 
+// latencyValueBytes is the total size of the values that the latency load cycles through. It is as much as
+// a batch can hold, so that a codec does not find a value twice.
+const latencyValueBytes = 1 << 20
+
 func (t *target) latency(ctx context.Context, l *serverLoad) (serverRound, error) {
-	producer, err := t.client()
+	producer, err := t.client(l)
 	if err != nil {
 		return serverRound{}, err
 	}
 	defer producer.Close()
-	consumer, err := t.client(kgo.ConsumeTopics(t.topic))
+	consumer, err := t.client(l, kgo.ConsumeTopics(t.topic))
 	if err != nil {
 		return serverRound{}, err
 	}
@@ -189,7 +244,8 @@ func (t *target) latency(ctx context.Context, l *serverLoad) (serverRound, error
 		}
 		return due
 	}
-	load := loadgen.EndToEnd{RecordBytes: l.size, Rate: l.rate, Timeout: t.connection.Timeout, Wait: wait}
-	tally, err := load.Run(ctx, producer, consumer, t.length)
-	return serverRound{tally, max(t.length, time.Since(began))}, err
+	load := loadgen.EndToEnd{RecordBytes: l.size, Rate: l.rate, Timeout: t.connection.Timeout, Wait: wait,
+		Values: events.Values(max(1, latencyValueBytes/l.size), l.size)}
+	tally, err := load.Run(ctx, producer, consumer, l.length)
+	return serverRound{Tally: tally, elapsed: max(l.length, time.Since(began))}, err
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/oncelog/oncelog/bench"
@@ -17,10 +18,16 @@ import (
 func (s *serverRun) result(l *serverLoad, rounds []serverRound, interrupted bool) bench.Result {
 	r := bench.Result{
 		Name: fmt.Sprintf("%s/size=%s/batch=%d/writers=%d/readers=%d/partitions=%d",
-			l.name, bench.SizeText(int64(l.size)), l.batch, l.writers, l.readers, s.partitions),
+			l.name, bench.SizeText(int64(l.size)), l.batch, l.writers, l.readers, l.partitions),
 		Side: "broker", Metric: l.metric, Rounds: len(rounds), Interrupted: interrupted,
-		Config: bench.Config{RecordBytes: l.size, RecordsPerBatch: l.batch, Writers: l.writers, Partitions: s.partitions,
-			Rounds: s.rounds, Length: s.length},
+		Config: bench.Config{RecordBytes: l.size, RecordsPerBatch: l.batch, Writers: l.writers, Partitions: l.partitions,
+			Rounds: s.rounds, Length: l.length, Warmup: s.warmup},
+	}
+	if l.metric == bench.MetricMBps {
+		r.Config.Bytes = l.bytes
+	}
+	if l.compresses() {
+		r.Name, r.Config.Codec = r.Name+"/compression="+l.compression, l.compression
 	}
 	if l.metric == bench.MetricP50 {
 		r.Name, r.Config.Rate = fmt.Sprintf("%s/rate=%d", r.Name, l.rate), float64(l.rate)
@@ -31,6 +38,10 @@ func (s *serverRun) result(l *serverLoad, rounds []serverRound, interrupted bool
 	all := loadgen.NewTally()
 	for _, round := range rounds {
 		operations, counted, bytes := round.Totals()
+		if round.plainBytes > 0 {
+			r.Compressed = append(r.Compressed, bytes)
+			bytes = round.plainBytes
+		}
 		seconds, sample := round.elapsed.Seconds(), micros(round.Tally, 50)
 		switch l.metric {
 		case bench.MetricMBps:
@@ -41,6 +52,7 @@ func (s *serverRun) result(l *serverLoad, rounds []serverRound, interrupted bool
 		r.Samples, r.Seconds = append(r.Samples, sample), append(r.Seconds, seconds)
 		r.Ops, r.Bytes = append(r.Ops, counted), append(r.Bytes, bytes)
 		r.P50, r.P999 = append(r.P50, micros(round.Tally, 50)), append(r.P999, micros(round.Tally, 99.9))
+		r.P99 = append(r.P99, micros(round.Tally, 99))
 		all.Merge(round.Tally)
 	}
 	r.Measured = bench.Spread{Median: stats.Median(r.Samples), Min: slices.Min(r.Samples), Max: slices.Max(r.Samples)}
@@ -54,11 +66,15 @@ func showServerResult(w io.Writer, l *serverLoad, r *bench.Result) {
 	line := func(name, format string, args ...any) {
 		fmt.Fprintf(w, "  %-20s %s\n", name, fmt.Sprintf(format, args...))
 	}
-	var rates []float64
-	for i, ops := range r.Ops {
-		rates = append(rates, float64(ops)/r.Seconds[i])
+	title := l.title(l)
+	if slices.ContainsFunc(l.point, func(c ui.Choice) bool { return c.Flag == "partitions" }) {
+		title += ", " + counted(l.partitions, "partition")
 	}
-	fmt.Fprintf(w, "\n%s\n", l.title(l))
+	if l.compresses() {
+		title += ", " + l.compression
+	}
+	fmt.Fprintln(w)
+	writeWrapped(w, "", title, " ")
 	name, noise, text := "throughput", "", r.Metric.Text
 	if r.Metric == bench.MetricP50 {
 		name = "median latency"
@@ -67,23 +83,48 @@ func showServerResult(w io.Writer, l *serverLoad, r *bench.Result) {
 		noise = "  noisy"
 	}
 	line(name, "%s (%s to %s in %s)%s", text(r.Measured.Median), text(r.Measured.Min), text(r.Measured.Max), counted(r.Rounds, "round"), noise)
+	if r.Compressed != nil {
+		line("after compression", "%s, which is %s", text(medianRate(r.Compressed, r.Seconds)/1e6), compressedText(r))
+	}
 	if r.Metric != bench.MetricOps {
-		line("records", "%s", bench.MetricOps.Text(stats.Median(rates)))
+		line("records", "%s", bench.MetricOps.Text(medianRate(r.Ops, r.Seconds)))
 	}
 	text = bench.MetricP50.Text
 	line(l.operation+" latency", "p50 %s, p99 %s, p99.9 %s, max %s",
 		text(r.Latency.P50), text(r.Latency.P99), text(r.Latency.P999), text(r.Latency.Max))
 }
 
-// serverReport prints a report on a running broker. The text has its results in words.
-func (b *benchOutput) serverReport(r *bench.Report, broker, text string) error {
+// serverReport prints a report on a running broker. Its results are those of the first loads.
+func (b *benchOutput) serverReport(r *bench.Report, broker string, loads []*serverLoad) error {
 	if b.format != ui.FormatText {
 		return b.report(r)
 	}
-	if slices.ContainsFunc(r.Results, func(one bench.Result) bool { return one.Noisy() }) {
-		text += "\nA noisy result has fewer than three rounds, or its rounds differ by more than 25%.\n"
+	var text strings.Builder
+	fmt.Fprintln(&text, broker)
+	var series []seriesRow
+	for i := range r.Results {
+		l := loads[i]
+		showServerResult(&text, l, &r.Results[i])
+		series = append(series, seriesRow{l.point, r.Results[i]})
+		if i+1 < len(r.Results) && loads[i+1].name == l.name {
+			continue
+		}
+		operations := "records"
+		if l.metric == bench.MetricOps {
+			operations = "transactions"
+		}
+		if err := showSeries(&text, "Summary of "+l.name, operations, series); err != nil {
+			return err
+		}
+		series = nil
 	}
-	_, err := fmt.Fprintf(b.w, "%s\n%s", broker, text)
+	if slices.ContainsFunc(loads, (*serverLoad).compresses) {
+		text.WriteString("\nThe values are JSON events. Throughput counts their bytes before compression.\n")
+	}
+	if slices.ContainsFunc(r.Results, func(one bench.Result) bool { return one.Noisy() }) {
+		text.WriteString("\nA noisy result has fewer than three rounds, or its rounds differ by more than 25%.\n")
+	}
+	_, err := io.WriteString(b.w, text.String())
 	return err
 }
 

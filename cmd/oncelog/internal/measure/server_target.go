@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/measure/loadgen"
 )
@@ -33,6 +34,8 @@ type target struct {
 type serverRound struct {
 	*loadgen.Tally
 	elapsed time.Duration
+	// plainBytes is the size of the batches before compression, if Tally has their compressed size.
+	plainBytes int64
 }
 
 func newTarget(ctx context.Context, s *serverRun) (*target, error) {
@@ -41,29 +44,64 @@ func newTarget(ctx context.Context, s *serverRun) (*target, error) {
 }
 
 // describe returns the first line of a report.
-func (t *target) describe() string {
-	return fmt.Sprintf("Broker %s, topics with %s and %s", t.connection.Servers(),
-		counted(t.partitions, "partition"), counted(t.layout.Replicas, "replica"))
+func (t *target) describe(loads []*serverLoad) string {
+	topics := counted(t.layout.Replicas, "replica")
+	if !slices.ContainsFunc(loads, func(l *serverLoad) bool { return l.partitions != loads[0].partitions }) {
+		topics = counted(loads[0].partitions, "partition") + " and " + topics
+	}
+	return fmt.Sprintf("Broker %s, topics with %s", t.connection.Servers(), topics)
 }
 
-// measure runs the rounds of a load, and returns those that were completed.
+var errLeftBehind = errors.New("stopped, so that no more topics remain")
+
+// measure warms the broker up and runs the rounds of a load. It returns those that were completed.
 func (t *target) measure(ctx context.Context, l *serverLoad, progress *ui.Progress) (rounds []serverRound, err error) {
+	name := strings.TrimSpace(l.name + " " + pointText(l.point))
+	progress.Text(name + ": warm-up")
+	if err := t.warmUp(ctx, l); err != nil {
+		return nil, err
+	}
 	for len(rounds) < t.rounds {
-		progress.Text(fmt.Sprintf("%s: round %d of %d", l.name, len(rounds)+1, t.rounds))
+		progress.Text(fmt.Sprintf("%s: round %d of %d", name, len(rounds)+1, t.rounds))
 		round, err := t.round(ctx, l)
-		switch {
-		case err != nil && ctx.Err() != nil:
-			return rounds, context.Canceled
-		case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
-			return rounds, fmt.Errorf("%s: %w", l.name, t.connection.TimedOut())
-		case err != nil:
-			return rounds, fmt.Errorf("%s: %w", l.name, t.connection.Explain(err))
+		if err != nil {
+			return rounds, t.explain(ctx, l, err)
 		}
-		if rounds = append(rounds, round); t.leftBehind != nil {
-			return rounds, errors.New("stopped, so that no more topics remain")
+		rounds = append(rounds, round)
+		if t.leftBehind != nil {
+			return rounds, errLeftBehind
 		}
 	}
 	return rounds, nil
+}
+
+// warmUp runs rounds that are not measured until their time adds up to the warm-up. One round may not
+// be enough, because it also ends at its limit of bytes.
+func (t *target) warmUp(ctx context.Context, l *serverLoad) error {
+	shortened := *l
+	for left := t.warmup; left > 0; {
+		shortened.length = min(l.length, left)
+		began := time.Now()
+		if _, err := t.round(ctx, &shortened); err != nil {
+			return t.explain(ctx, l, err)
+		}
+		if t.leftBehind != nil {
+			return errLeftBehind
+		}
+		left -= time.Since(began)
+	}
+	return nil
+}
+
+// explain returns the error of a round for the user.
+func (t *target) explain(ctx context.Context, l *serverLoad, err error) error {
+	switch {
+	case ctx.Err() != nil:
+		return context.Canceled
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
+		return fmt.Errorf("%s: %w", l.name, t.connection.TimedOut())
+	}
+	return fmt.Errorf("%s: %w", l.name, t.connection.Explain(err))
 }
 
 // round runs a load on a new topic. The topic is deleted afterwards, so a long run needs no more disk
@@ -76,7 +114,7 @@ func (t *target) round(ctx context.Context, l *serverLoad) (serverRound, error) 
 	t.topic = fmt.Sprint(t.prefix, "-", t.topics)
 	// An interrupt must not end this request, or the topic could appear after its deletion.
 	err := t.connection.Within(context.WithoutCancel(ctx), func(ctx context.Context) error {
-		return loadgen.CreateTopic(ctx, t.admin, t.topic, t.partitions, t.replicas)
+		return loadgen.CreateTopic(ctx, t.admin, t.topic, l.partitions, t.replicas)
 	})
 	if refusal, ok := errors.AsType[*kerr.Error](err); !ok || refusal.Retriable { // Otherwise, the topic is not ours.
 		defer t.deleteTopic(ctx)
@@ -85,7 +123,7 @@ func (t *target) round(ctx context.Context, l *serverLoad) (serverRound, error) 
 		return serverRound{}, fmt.Errorf("create topic %s: %w", t.topic, err)
 	}
 	err = t.connection.Within(ctx, func(ctx context.Context) error {
-		if err := loadgen.AwaitPartitions(ctx, t.admin, t.topic, t.partitions); err != nil {
+		if err := loadgen.AwaitPartitions(ctx, t.admin, t.topic, l.partitions); err != nil {
 			return err
 		}
 		layout, err := loadgen.AwaitLayout(ctx, t.admin, t.topic)
@@ -120,14 +158,14 @@ func (t *target) abort(ctx context.Context, ids []string) {
 	}
 }
 
-// client returns a client that produces each record to the topic at once, without compression.
-func (t *target) client(more ...kgo.Opt) (*kgo.Client, error) {
+// client returns a client that produces each record to the topic at once.
+func (t *target) client(l *serverLoad, more ...kgo.Opt) (*kgo.Client, error) {
 	return t.connection.Client(slices.Concat([]kgo.Opt{kgo.ClientID(loadgen.ClientID), kgo.DefaultProduceTopic(t.topic),
-		kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression())}, more)...)
+		kgo.ProducerLinger(0), kgo.ProducerBatchCompression(client.Compressions[l.compression])}, more)...)
 }
 
 // withConns connects to each address, and then measures how long the work on all connections takes.
-func (t *target) withConns(ctx context.Context, addresses []string, work func(i int, c *loadgen.Conn, until time.Time) error) (serverRound, error) {
+func (t *target) withConns(ctx context.Context, l *serverLoad, addresses []string, work func(i int, c *loadgen.Conn, until time.Time) error) (serverRound, error) {
 	tally, conns := loadgen.NewTally(), make([]*loadgen.Conn, len(addresses))
 	for i, address := range addresses {
 		c, err := loadgen.DialAs(ctx, t.admin, address, t.connection.Timeout)
@@ -140,10 +178,10 @@ func (t *target) withConns(ctx context.Context, addresses []string, work func(i 
 	began := time.Now()
 	err := loadgen.Each(ctx, len(conns), func(ctx context.Context, i int) error {
 		defer context.AfterFunc(ctx, conns[i].Close)()
-		if err := work(i, conns[i], began.Add(t.length)); err != nil {
+		if err := work(i, conns[i], began.Add(l.length)); err != nil {
 			return fmt.Errorf("broker %s: %w", addresses[i], err)
 		}
 		return nil
 	})
-	return serverRound{tally, time.Since(began)}, err
+	return serverRound{Tally: tally, elapsed: time.Since(began)}, err
 }

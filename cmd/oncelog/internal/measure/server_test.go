@@ -132,6 +132,77 @@ func TestServer_Counts(t *testing.T) {
 	}
 }
 
+// TestServer_Compression compares the reported bytes with those that the broker has stored.
+func TestServer_Compression(t *testing.T) {
+	b := startLoaded(t, broker.Options{})
+	stored := func(line string) (*bench.Result, int64) {
+		before := b.Store().Metrics().AppendedBytes
+		out := b.want(t.Context(), 0, "", line+" --warmup 0 -o json --server "+b.Addr())
+		r, err := bench.ReadReport(strings.NewReader(out))
+		must(t, err)
+		return &r.Results[0], b.Store().Metrics().AppendedBytes - before
+	}
+	const tenBatches = "produce --rounds 1 --length 1h --partitions 1 --size 1000 --batch 10 --bytes 105000 --timeout 2m"
+	plain, plainBytes := stored(tenBatches)
+	zstd, zstdBytes := stored(tenBatches + " --compression zstd")
+	if plain.Compressed != nil || plain.Bytes[0] != plainBytes || zstd.Bytes[0] != plainBytes || !slices.Equal(zstd.Compressed, []int64{zstdBytes}) {
+		t.Errorf("the broker stored %d and %d bytes, but the reports are %+v and %+v", plainBytes, zstdBytes, plain, zstd)
+	}
+	for _, load := range []string{"consume", "transactions --batch 20", "latency"} {
+		r, bytes := stored(load + " --size 16KiB --compression zstd" + briefly)
+		if load == "consume" {
+			bytes = r.Compressed[0]
+		}
+		// The latency load also stores a record that it does not count.
+		if share := float64(bytes) / float64(r.Bytes[0]); share < 0.15 || share > 0.6 {
+			t.Errorf("%s: %d bytes were compressed to %d", load, r.Bytes[0], bytes)
+		}
+	}
+	b.want(t.Context(), 0, `(?s)after compression .* which is \d\d%.*before compression`, "produce --compression lz4 --server "+b.Addr()+briefly)
+}
+
+// TestServer_WarmUp checks that the warm-up lasts although its rounds reach their bytes, and is not counted.
+func TestServer_WarmUp(t *testing.T) {
+	b := startLoaded(t, broker.Options{})
+	began, before := time.Now(), b.Store().Metrics().Appends
+	out := b.want(t.Context(), 0, "", "produce --warmup 200ms --bytes 1 --batch 1 -o json --server "+b.Addr()+briefly)
+	r, err := bench.ReadReport(strings.NewReader(out))
+	must(t, err)
+	appends := b.Store().Metrics().Appends - before
+	if took := time.Since(began); took < 200*time.Millisecond || appends < 4 || !slices.Equal(r.Results[0].Ops, []int64{2}) {
+		t.Errorf("%d batches in %v, of which %v were counted", appends, took, r.Results[0].Ops)
+	}
+	b.wantUntouched()
+}
+
+// TestServer_Series checks that each load runs once for each value that concerns it.
+func TestServer_Series(t *testing.T) {
+	b := startLoaded(t, broker.Options{})
+	page := filepath.Join(t.TempDir(), "page.html")
+	out := b.want(t.Context(), 0, "", "--writers 1,2 --size 100 --warmup 0 -o json --html "+page+" --server "+b.Addr()+briefly)
+	r, err := bench.ReadReport(strings.NewReader(out))
+	must(t, err)
+	var got []string
+	for _, one := range r.Results {
+		load, _, _ := strings.Cut(one.Name, "/")
+		got = append(got, fmt.Sprint(load, " ", one.Config.Writers, " ", one.Config.RecordBytes, " ", len(one.P99)))
+	}
+	want := []string{"produce 1 100 1", "produce 2 100 1", "consume 1 100 1", "transactions 1 100 1", "transactions 2 100 1", "latency 1 100 1"}
+	if !slices.Equal(got, want) || *r.Broker != (bench.Broker{Address: b.Addr(), Replicas: 1}) {
+		t.Errorf("results %q of %+v", got, r.Broker)
+	}
+	html, err := os.ReadFile(page)
+	must(t, err)
+	for _, want := range []string{b.Addr(), "Produce: throughput by writers", "Transactions: p99 latency by writers"} {
+		if !strings.Contains(string(html), want) {
+			t.Errorf("the page lacks %q", want)
+		}
+	}
+	b.want(t.Context(), 0, `(?s)topics with 1 replica\n.*, 1 partition\n.*, 3 partitions\n.*Summary of produce\nPARTITIONS +RECORDS/S`,
+		"produce --partitions 1,3 --rounds 1 --length 5ms --warmup 0 --timeout 2m --server "+b.Addr())
+	b.wantUntouched()
+}
+
 func TestServer_TLSAndPasswords(t *testing.T) {
 	pem, dir := clitest.PEMFile(t, 1), t.TempDir()
 	pair, err := tls.X509KeyPair(pem, pem)
@@ -185,9 +256,10 @@ func TestServer_Refused(t *testing.T) {
 func TestServer_ExistingTopic(t *testing.T) {
 	b := startLoaded(t, broker.Options{})
 	must(t, loadgen.CreateTopic(t.Context(), b.client, "taken-1", 1, 1))
-	s := &serverRun{partitions: 1}
+	s, load := &serverRun{}, serverLoads()[0]
+	load.partitions = 1
 	s.connection.Timeout = time.Minute
-	_, err := (&target{serverRun: s, admin: b.client, prefix: "taken"}).round(t.Context(), serverLoads()[0])
+	_, err := (&target{serverRun: s, admin: b.client, prefix: "taken"}).round(t.Context(), load)
 	if end, exists := b.ends()["taken-1"]; !errors.Is(err, kerr.TopicAlreadyExists) || !exists || end != 0 {
 		t.Errorf("error %v; the topic exists: %v, with %d records", err, exists, end)
 	}
@@ -202,8 +274,10 @@ func TestServer_CannotDelete(t *testing.T) {
 	must(t, err)
 	config := filepath.Join(t.TempDir(), "client.properties")
 	must(t, os.WriteFile(config, []byte("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=alice\nsasl.password=secret\n"), 0o600))
-	out := b.want(t.Context(), ui.ExitFailed, `(?s)TOPIC_AUTHORIZATION_FAILED.*oncelog topic delete oncelog-bench-\w+-1'`,
-		"produce --rounds 3 --length 5ms --timeout 2m --client-config "+config+" --server "+b.Addrs()[1])
+	const refused = `(?s)TOPIC_AUTHORIZATION_FAILED.*oncelog topic delete oncelog-bench-\w+-1'[^\n]*\n$`
+	line := "produce --rounds 3 --length 5ms --timeout 2m --client-config " + config + " --server " + b.Addrs()[1]
+	b.want(t.Context(), ui.ExitFailed, refused, line)
+	out := b.want(t.Context(), ui.ExitFailed, refused, line+" --warmup 0")
 	if !strings.Contains(out, "in 1 round)") {
 		t.Errorf("want the one round before the failure:\n%s", out)
 	}
@@ -214,7 +288,7 @@ func TestServer_OnlyOnRequest(t *testing.T) {
 	b := startLoaded(t, broker.Options{})
 	t.Setenv(settings.ServerVariable, b.Addr())
 	b.want(t.Context(), 0, "Available Commands", "")
-	b.want(t.Context(), 0, `(?m)^txn/level=fsync`, "txn --rounds 1 --length 1ms --warmup 1ms --bytes 64KiB --dir "+t.TempDir())
+	b.want(t.Context(), 0, `(?m)^txn/durability=fsync`, "txn --rounds 1 --length 1ms --warmup 1ms --bytes 64KiB --dir "+t.TempDir())
 	for line, want := range map[string]string{
 		"--rounds 1":                       "name a benchmark",
 		"--server=":                        "name a benchmark",
@@ -230,6 +304,10 @@ func TestServer_OnlyOnRequest(t *testing.T) {
 		"produce --size 512KiB --batch 2":  "--batch is 2, want 1 to 1",
 		"produce --rounds 0":               "--rounds is 0",
 		"produce --length -1s":             "--length is -1s",
+		"produce --warmup -1s":             "--warmup is -1s",
+		"produce --compression lz4,brotli": `--compression "brotli" is unknown`,
+		"produce --writers 1,300":          "--writers is 300",
+		"produce --html missing/page.html": "missing",
 		"produce -o xml":                   `"xml" is unknown`,
 	} {
 		b.want(t.Context(), ui.ExitFailed, regexp.QuoteMeta(want), line)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/oncelog/oncelog/bench"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
@@ -17,6 +18,10 @@ type benchWorkload struct {
 	short, long, more string // more: another example
 	flags             func(cmd *cobra.Command, c *bench.Config)
 }
+
+// seriesFlags take a series, in the workloads that have them.
+var seriesFlags = []string{"durability", "compression", "codec", "size", "batch", "partitions", "writers", "readers",
+	"producers", "groups", "transactions", "records", "keys", "rate"}
 
 var benchWorkloads = []benchWorkload{
 	{
@@ -30,6 +35,11 @@ Without --rate, each writer appends again as soon as its last append returns
 times (open loop). Latency is then measured from the time at which an append was
 due, so a stall shows in every append that it delays.
 
+With --compression, the values are JSON events, and MB/s counts the bytes before
+compression. Large batches shrink to between a fifth and a third. The time
+includes the engine's decompression, with which it validates each batch. It
+includes the compression only with --call draft.
+
 With --limits, a reference program runs in alternating rounds with the engine:
 
   fsync durability, one writer    writes and flushes each batch
@@ -38,11 +48,18 @@ With --limits, a reference program runs in alternating rounds with the engine:
   os durability                   fills a ring buffer that is written to files
                                   in the background`,
 		more: `  # latency at 10 000 appends/s with os durability and a flush every 20 ms
-  oncelog bench append --level os --rate 10000 --flush-every 20ms --limits`,
+  oncelog bench append --durability os --rate 10000 --flush-every 20ms --limits
+
+  # how throughput and latency grow with the writers, as a web page
+  oncelog bench append --writers 1,4,16,64 --html writers.html
+
+  # what each codec costs
+  oncelog bench append --durability os --batch 64 --compression none,lz4,zstd`,
 		flags: func(cmd *cobra.Command, c *bench.Config) {
 			f := cmd.Flags()
 			batchFlags(cmd, c)
 			writerFlags(cmd, c)
+			f.StringVar(&c.Codec, "compression", "", "none, gzip, snappy, lz4 or zstd (default none)")
 			f.StringVar((*string)(&c.Call), "call", "", "all (AppendAll) or draft (AppendDraft) (default Append)")
 			f.StringVar((*string)(&c.Producer), "producer", "", "plain or idempotent (default idempotent)")
 			f.StringVar((*string)(&c.Files), "files", "", "written (the default: reuse the store) or fresh")
@@ -114,7 +131,7 @@ It writes the same bytes without an engine:
 			f.Var(ui.SizeFlag{Size: &c.SegmentBytes}, "segment", "size of a segment (default 64MiB)")
 			f.IntVar(&c.Partitions, "partitions", 0, "partitions of each transaction (default 1)")
 			f.IntVar(&c.Writers, "writers", 0, "number of producers (default 1)")
-			f.StringVar(&c.Level, "level", "", "durability: os or fsync (default fsync)")
+			durabilityFlag(cmd, c)
 			f.StringVar((*string)(&c.Files), "files", "", "written (the default: reuse the store) or fresh")
 			f.BoolVar(&c.WithOffsets, "offsets", false, "also commit a group offset in each transaction")
 			f.Float64Var(&c.AbortShare, "abort", 0, "share of transactions that are aborted, 0 to 1")
@@ -125,7 +142,7 @@ It writes the same bytes without an engine:
 		short:    "Measure offset commits outside of transactions",
 		long: `Measure offset commits. --writers goroutines commit offsets for --groups
 consumer groups, and each commit covers --partitions partitions. A commit
-returns when it has the durability that --level selects.
+returns when it is as durable as --durability requires.
 
 With --limits, a reference program runs in alternating rounds with the engine.
 It writes the same bytes without an engine:
@@ -140,7 +157,7 @@ It writes the same bytes without an engine:
 			f.IntVar(&c.Partitions, "partitions", 0, "partitions of each commit (default 1)")
 			f.IntVar(&c.Writers, "writers", 0, "number of writers (default 1)")
 			f.Var(ui.SizeFlag{Size: &c.SegmentBytes}, "segment", "size of a segment (default 64MiB)")
-			f.StringVar(&c.Level, "level", "", "durability: os or fsync (default fsync)")
+			durabilityFlag(cmd, c)
 			f.StringVar((*string)(&c.Files), "files", "", "written (the default: reuse the store) or fresh")
 		},
 	},
@@ -169,15 +186,15 @@ buffer, changes the boot id and drops the files from the page cache.
 With --limits, a reference program runs in alternating rounds with the engine.
 It reads, checksums, rewrites and flushes as much data as may accumulate between
 two checkpoints.`,
-		more: `  oncelog bench recovery --bytes 1GiB --level os --limits
-  oncelog bench recovery --bytes 900MiB --level os --backlog 64MiB
+		more: `  oncelog bench recovery --bytes 1GiB --durability os --limits
+  oncelog bench recovery --bytes 900MiB --durability os --backlog 64MiB
   oncelog bench recovery --bytes 1MiB --partitions 1000 --written 1`,
 		flags: func(cmd *cobra.Command, c *bench.Config) {
 			f := cmd.Flags()
 			f.IntVar(&c.Written, "written", 0, "number of partitions that receive data (default all)")
 			f.Var(ui.SizeFlag{Size: &c.BacklogBytes}, "backlog", "with os durability, appends wait for a checkpoint after this many bytes (default: never)")
 			batchFlags(cmd, c)
-			f.StringVar(&c.Level, "level", "", "durability: os or fsync (default fsync)")
+			durabilityFlag(cmd, c)
 			f.IntVar(&c.Partitions, "partitions", 0, "number of partitions (default 1)")
 		},
 	},
@@ -242,29 +259,34 @@ func writerFlags(cmd *cobra.Command, c *bench.Config) {
 	f := cmd.Flags()
 	f.IntVar(&c.Writers, "writers", 0, "number of writers (default 1)")
 	f.IntVar(&c.Partitions, "partitions", 0, "number of partitions (default 1)")
-	f.StringVar(&c.Level, "level", "", "durability: os or fsync (default fsync, but os for dedup)")
+	durabilityFlag(cmd, c)
+}
+
+// durabilityFlag adds the flag --durability, which can also be spelled --level.
+func durabilityFlag(cmd *cobra.Command, c *bench.Config) {
+	usual := "fsync"
+	if c.Workload == bench.Dedup {
+		usual = "os"
+	}
+	cmd.Flags().StringVar(&c.Level, "durability", "", "os or fsync (default "+usual+"); --level is another name for this flag")
+	ui.CompleteChoices(cmd, "durability", "fsync", "os")
+	cmd.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		if name == "level" {
+			return "durability"
+		}
+		return pflag.NormalizedName(name)
+	})
 }
 
 func newBenchWorkloadCommand(w benchWorkload) *cobra.Command {
 	r := &benchRun{config: bench.Config{Workload: w.workload}}
-	name := string(w.workload)
+	name, series := string(w.workload), &ui.Series{}
 	cmd := &cobra.Command{
 		Use:     name,
 		Short:   w.short,
-		Long:    w.long + "\n\n" + benchExitHelp,
 		Example: fmt.Sprintf("  oncelog bench %s\n\n%s", name, w.more),
 		Args:    ui.Usage(cobra.NoArgs),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := r.config.Normalize()
-			if err != nil {
-				return ui.UsageError(cmd, trimPackage(err))
-			}
-			return r.run(cmd, c.Estimate(), func(ctx context.Context, space *bench.Workspace) (*bench.Report, error) {
-				progress := r.prepare(cmd)
-				defer progress.Done()
-				return bench.Run(ctx, space, r.config)
-			})
-		},
+		RunE:    func(cmd *cobra.Command, _ []string) error { return r.runWorkload(cmd, series) },
 	}
 	if w.workload == bench.Compaction { // its rounds end with the changelog
 		r.commonFlags(cmd)
@@ -276,7 +298,67 @@ func newBenchWorkloadCommand(w benchWorkload) *cobra.Command {
 	if w.workload != bench.Limits && w.workload != bench.Dedup && w.workload != bench.Aborted && w.workload != bench.Compaction {
 		cmd.Flags().BoolVar(&r.config.Limits, "limits", false, "also run the reference programs, and print ratios")
 	}
+	if w.workload == bench.Limits { // Only the size applies to all its groups.
+		series.Allow(cmd.Flags(), "size")
+	} else {
+		series.Allow(cmd.Flags(), seriesFlags...)
+	}
+	cmd.Long = w.long + "\n\n" + seriesHelp(series) + "\n\n" + benchExitHelp
 	return cmd
+}
+
+// runWorkload measures a workload for each combination of a series, after it has checked all of them.
+func (r *benchRun) runWorkload(cmd *cobra.Command, series *ui.Series) error {
+	var estimate bench.Estimate
+	err := series.Each(func([]ui.Choice) error {
+		c, err := r.config.Normalize()
+		if err != nil {
+			return trimPackage(err)
+		}
+		one := c.Estimate()
+		estimate.Disk = max(estimate.Disk, one.Disk)
+		estimate.Time += one.Time
+		return nil
+	})
+	if err != nil {
+		return ui.UsageError(cmd, err)
+	}
+	return r.run(cmd, estimate, func(ctx context.Context, space *bench.Workspace) (*bench.Report, error) {
+		progress := r.prepare(cmd)
+		defer progress.Done()
+		var all *bench.Report
+		err := series.Each(func(point []ui.Choice) error {
+			one, err := bench.Run(ctx, space, r.config)
+			r.addPoint(point, one)
+			if all == nil {
+				all = one
+				return err
+			}
+			all.Results = append(all.Results, one.Results...)
+			all.Rows = append(all.Rows, one.Rows...)
+			all.Interrupted = one.Interrupted
+			return err
+		})
+		return all, err
+	})
+}
+
+// addPoint notes the main result for one combination of a series, and makes the rows of its report name it.
+func (r *benchRun) addPoint(point []ui.Choice, report *bench.Report) {
+	if len(point) == 0 || len(report.Results) == 0 {
+		return
+	}
+	for i := range report.Rows {
+		row := &report.Rows[i]
+		row.What += ", " + pointText(point)
+		for _, c := range point {
+			row.ID += "/" + c.Flag + "=" + c.Value
+		}
+	}
+	// These workloads have several main results for one combination.
+	if w := r.config.Workload; w != bench.Limits && w != bench.Compaction {
+		r.series = append(r.series, seriesRow{point, report.Results[0]})
+	}
 }
 
 // trimPackage removes the package name from the text of an error.
