@@ -33,7 +33,7 @@ const usage = `Compare "oncelog serve" with Apache Kafka and kfake, using the sa
   go run ./brokers -warm 0                        # quick, and unfair to Kafka
   go run ./brokers -cluster                       # three nodes of each
   go run ./brokers -only lean -save brokers.json -html page.html -with peers.json
-  go run ./brokers -baseline ./old-oncelog -without kafka,kfake
+  go run ./brokers -baseline ./old-oncelog -without kafka,kfake -only lean
   go run ./brokers -model-flush 1ms -model-bandwidth 250 -only lean-wide
 
 These brokers run, unless -without names them. "-without kafka" leaves out all
@@ -41,26 +41,69 @@ three Kafkas, and then Java is not needed.
 
   fsync    oncelog with its default durability, which flushes before it answers
   os       oncelog with os durability, which does not
-  tuned    Kafka with a transaction backoff of 1 ms and the system's socket buffers
-  synced   the tuned Kafka with flush.messages=1, which flushes before it answers
+  tuned    Kafka with a transaction backoff of 1 ms and the system's socket
+           buffers
+  synced   the tuned Kafka with flush.messages=1, which flushes before it
+           answers
   default  Kafka with its default settings
   kfake    the test broker of franz-go, which keeps everything in memory
-  bare     servers that do only the unavoidable work: for uncompressed lean
-           batches, "bare fsync" flushes before it answers and "bare cache" uses
-           the page cache; for transactions, "bare ring" flushes a ring file;
-           with -cluster, three nodes of "bare fsync" run lean-1m
+  bare     servers that validate nothing and do only the unavoidable work, to
+           show what the machine can do with the same client
+
+With -baseline, a second build of oncelog runs in alternating rounds. Each ratio
+has its range over the rounds, so that you can distinguish a change from noise.
+
+The bare servers run only some workloads:
+
+  bare fsync  runs lean-plain, lean-wide, lean-1m and lean-16k. It answers all
+              waiting producers after a single direct write and flush. With
+              -cluster, it runs lean-1m: one leader sends each write to two
+              followers, and answers when all three have flushed.
+  bare cache  runs these four workloads and lean-tls. It serves consumers from
+              the page cache, with sendfile unless they use TLS.
+  bare ring   runs transactions-1 and transactions-64. It overwrites a ring
+              file. Produce and EndTxn each wait for one shared flush.
 
 Workloads that begin with "lean" use a minimal client, which sends prebuilt
-batches and discards what it fetches; lean-tls fetches over TLS. The workload
-java-defaults uses Kafka's Java producer with its defaults, always needs Java,
-and runs only if -only names it. All others use franz-go, and franz-defaults
-changes none of its settings. The workloads quota-rate and quota-latency run
-only if -only names them, and need brokers that enforce quotas. So do queue-rate
-and queue-latency, which need share groups: set KAFKA_VERSION=4.4.0.
+batches and discards what it fetches. For example, lean-1m measures one client
+with batches of 1 MB, and a consumer that arrives after it. The other workloads
+use franz-go, except for java-defaults. These three send JSON events of 1 KiB
+to a single node:
 
-The -model flags imitate a cloud disk and a network by adding delays. The disk
-model delays only flushes, so it does not slow a broker that never flushes.
-Use -model-in-memory if the real disk is not several times as fast as the model.
+  lean-tls        measures one minimal consumer over TLS, with a self-signed
+                  certificate that is made for the run.
+  franz-defaults  produces and then consumes with the defaults of franz-go, and
+                  counts the bytes before compression. In contrast, throughput
+                  sends uncompressed zeros with a larger buffer.
+  java-defaults   runs Kafka's ProducerPerformance with the defaults of the Java
+                  producer, and measures how fast the topic grows. It always
+                  needs Java, and runs only if -only names it. Each round starts
+                  a JVM, whose warm-up does not count. The warm-up ends when the
+                  JVM compiles little, or at the latest after about 2 GiB or the
+                  time of -warm.
+
+The workloads quota-rate and quota-latency run only if -only names them, and
+need brokers that enforce quotas. The same holds for queue-rate and
+queue-latency, which need share groups: set KAFKA_VERSION=4.4.0.
+
+The -model flags imitate a cloud disk or a network. They need Linux 5.19, and
+apply equally to every build of oncelog and to Kafka. The output labels such
+results as a model.
+
+  -model-flush 4ms       Each fsync, fdatasync, syncfs and msync of a broker
+                         takes this much longer.
+  -model-bandwidth 250   A flush also waits until a disk of this many MB/s would
+                         have written what the real disk has received.
+  -model-round-trip 2ms  With -cluster, replication passes through a proxy that
+                         adds this round trip.
+  -model-in-memory       The data is on an ext4 image in memory, which takes
+                         4 GiB, or 8 GiB with -cluster. Only this needs root.
+
+Flushes overlap, as they do on a cloud disk. The time of a real flush is added
+to that of the model, so the real disk must be several times as fast. If it is
+not, the results show the real disk, and you should add -model-in-memory. The
+model does not slow a broker that never flushes, and it has no IOPS limit, no
+burst credits and no packet loss.
 
 `
 
