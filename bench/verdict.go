@@ -194,15 +194,20 @@ func (d *Difference) ofReference() bool {
 const countedChange = 0.1
 
 // judgeCounted compares a cost that is counted, for each of so many operations. Such a cost is nearly
-// the same in every round, so one round is enough.
+// the same in every round, so one round is enough. Only the calls of the file system vary more between
+// equal runs, so a small change of them needs several rounds.
 func judgeCounted(m Metric, a, b []float64, operations int64) Difference {
 	d := changeOf(m, a, b)
 	total := math.Abs(d.B.Median-d.A.Median) * float64(operations)
 	small := d.A.Median != 0 && math.Abs(d.Change) <= countedChange
-	if total <= negligible[m] || small {
+	few := min(len(a), len(b)) < roundsToRepeat
+	switch {
+	case total <= negligible[m] || small:
 		d.Verdict = Same
-		return d
+	case m == costCalls && few && factorBetween(d.A.Median, d.B.Median) < largeFactor:
+		d.Verdict, d.Reason = Unknown, tooFewRounds
+	default:
+		d.Verdict, d.P = d.direction(), 0
 	}
-	d.Verdict, d.P = d.direction(), 0
 	return d
 }

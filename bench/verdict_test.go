@@ -36,6 +36,23 @@ func TestJudge(t *testing.T) {
 	}
 }
 
+func TestJudgeCounted(t *testing.T) {
+	for _, c := range []struct {
+		a, b []float64
+		want Verdict
+	}{
+		{[]float64{100}, []float64{105}, Same},
+		{[]float64{100}, []float64{88}, Unknown},
+		{[]float64{100, 100, 100}, []float64{88, 88, 88}, Better},
+		{[]float64{100}, []float64{200}, Worse},
+		{[]float64{0}, []float64{1}, Worse},
+	} {
+		if d := judgeCounted(costCalls, c.a, c.b, 1000); d.Verdict != c.want {
+			t.Errorf("%+v, want %s", d, c.want)
+		}
+	}
+}
+
 // noiseModel describes a machine. Each run is faster or slower as a whole, and so is each of its rounds.
 // Both factors are log-normal. In addition, a share of the rounds stalls, and loses up to two thirds of its rate.
 type noiseModel struct{ drift, spread, stalls float64 }
