@@ -27,7 +27,7 @@ func (s *settings) runRound(ctx context.Context, work load.Work) (result load.Re
 	cmd := exec.CommandContext(ctx, s.engine, fmt.Sprint("-cores=", s.cores), fmt.Sprint("-drive=", s.gbps), work.String())
 	cmd.Env = append(cmd.Environ(), "GOMAXPROCS=1")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // It prints its stacks, the running one first.
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // It prints its stacks.
 	cmd.WaitDelay = 5 * time.Second
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout = &stdout
