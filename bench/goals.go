@@ -31,6 +31,7 @@ type goal struct {
 	baseline  string // describes a reference that is not in limitTexts
 	bound     bound
 	note      string
+	diagnose  func(all []series) *Bottleneck // may be nil
 }
 
 func (g *goal) text() string {
@@ -65,6 +66,9 @@ func (g *goal) row(all []series, interrupted bool) Row {
 	}
 	m := stats.Median(measured)
 	r.Measured = &m
+	if g.diagnose != nil {
+		r.Bottleneck = g.diagnose(all)
+	}
 	g.explain(&r, measured, reference, othersDuring(all))
 	of := spreadOf(measured)
 	value := m

@@ -50,6 +50,7 @@ func (p *Page) WriteHTML(w io.Writer) error {
 		all = all[len(p.Report.Results):]
 	}
 	view.Charts = chartsOf(all)
+	view.Cores = coreCharts(p.Report)
 	if p.Before != nil {
 		c, err := Compare(p.Before, p.Report)
 		if err != nil {
@@ -70,6 +71,7 @@ type pageView struct {
 	Sections   []section
 	Series     []chart
 	Charts     []chart
+	Cores      []chart
 	Latencies  []latencyGroup
 	Results    []Result
 	Compressed bool // some results are of compressed batches

@@ -20,6 +20,7 @@ var sideTexts = map[string]string{
 	"raw flush":        "bare write and flush",
 	"raw group commit": "bare write and flush", // that writers share
 	"raw write":        "bare write",
+	rawDriveSide:       "bare drive",
 }
 
 func sideText(side string) string { return cmp.Or(sideTexts[side], side) }
@@ -99,6 +100,9 @@ func chartsOf(results []Result) []chart {
 		_, rates := r.rates()
 		c, rate := &r.Config, spreadOf(rates)
 		if c.Workload != Append || c.Rate > 0 || c.RecordsPerBatch > 1 || c.Call != CallOne || rate.Min <= 0 {
+			continue
+		}
+		if strings.HasPrefix(r.Name, coresGroup+"/") { // They have charts of their own.
 			continue
 		}
 		if r.Metric == unitSerial { // Its rounds read a counter, so they have no rate.

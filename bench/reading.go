@@ -12,6 +12,7 @@ var limitTexts = map[string]string{
 	"prototype":             "a program that only fills a buffer and writes it to files in the background",
 	"raw flush":             "a program that only writes the bytes to one file and flushes it",
 	"raw group commit":      "a program whose writers only share the writes and flushes of one file",
+	rawDriveSide:            "a program that only writes and flushes large blocks, eight at a time",
 	"scan and rewrite":      rewriteText,
 	"cold scan and rewrite": rewriteText,
 }

@@ -122,6 +122,8 @@ type Row struct {
 	Share *float64 `json:"share,omitempty"`
 	// Noisy is set if the rounds were too few, differed too much, or were disturbed by other programs.
 	Noisy bool `json:"noisy,omitempty"`
+	// Bottleneck is what limits the throughput. Only the rows of the suite's group "cores" have one.
+	Bottleneck *Bottleneck `json:"bottleneck,omitempty"`
 }
 
 // add adds a result for each series that has samples.

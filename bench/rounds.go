@@ -28,6 +28,7 @@ type sample struct {
 	latency    *hdrhistogram.Histogram // nil: the latency of single operations was not measured
 	value      float64                 // the figure of a metric without a constant
 	others     float64                 // share of the processors that others used during the round of all sides
+	usage      usage                   // only a coreLoad measures it
 }
 
 // round has a sample of each side.

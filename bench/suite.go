@@ -35,20 +35,23 @@ type scale struct {
 	producers     int
 	transactions  int     // growth
 	rate          float64 // P5
+	coreBytes     int64   // of a round on some number of cores
+	allCores      bool    // measure each power of two of the cores, and bulk data too
 }
 
 var scales = map[Profile]scale{
 	Quick: {rounds: 3, few: 3, length: time.Second, warmup: 200 * time.Millisecond, burst: 64 << 20,
 		sustained: 256 << 20, segment: 16 << 20, sustainedSize: []int{1 << 10, 16 << 10},
-		recovered: []int64{32 << 20}, idle: 100, writers: 1024, producers: 10_000, transactions: 10_000, rate: 5000},
+		recovered: []int64{32 << 20}, idle: 100, writers: 1024, producers: 10_000, transactions: 10_000, rate: 5000,
+		coreBytes: 512 << 20},
 	Standard: {rounds: 7, few: 5, length: 2 * time.Second, warmup: 300 * time.Millisecond, burst: 64 << 20,
 		sustained: 256 << 20, segment: 16 << 20, sustainedSize: []int{100, 1 << 10, 16 << 10, 64 << 10},
 		recovered: []int64{1 << 30}, idle: 2000, writers: 1024, producers: 1_000_000,
-		transactions: 100_000, rate: 10_000},
+		transactions: 100_000, rate: 10_000, coreBytes: 1 << 30, allCores: true},
 	NVMe: {rounds: 9, few: 5, length: 5 * time.Second, warmup: time.Second, burst: 512 << 20,
 		sustained: 4 << 30, segment: 256 << 20, sustainedSize: []int{100, 1 << 10, 16 << 10, 64 << 10},
 		recovered: []int64{1 << 30, 10 << 30}, idle: idleAll, writers: 1024, producers: 1_000_000,
-		transactions: 100_000, rate: 50_000},
+		transactions: 100_000, rate: 50_000, coreBytes: 16 << 30, allCores: true},
 }
 
 // SuiteConfig configures a suite.
@@ -70,6 +73,8 @@ type trial struct {
 	// sides, if set, returns the sides and goals. Otherwise the workload determines the
 	// sides.
 	sides func(c *Config, dir string) ([]namedSide, []goal)
+	// needs, if set, replaces the estimate of the workload.
+	needs func(c *Config) Estimate
 }
 
 // Promise is a group of measurements of a suite, which share a goal.
@@ -86,6 +91,7 @@ func Promises() []Promise {
 		{"P2", "sustained", "appends with os durability, sustained over many segments"},
 		{"P3", "flush", "appends with fsync durability, one writer"},
 		{"P4", "shared-flush", "appends with fsync durability, many writers"},
+		{coresGroup, "cores", "appends with fsync durability, by the number of cores"},
 		{"P5", "beside-flush", "appends with os durability, with a flush every 20 ms"},
 		{"P6", "read", "sequential reads from the page cache"},
 		{"P9", "transaction", "transactions with fsync durability"},
@@ -136,9 +142,9 @@ func (s SuiteConfig) trials() ([]trial, error) {
 		name string
 		make func(*scale) []trial
 	}{
-		{"P1", burstTrials}, {"P2", sustainedTrials}, {"P3", flushTrials}, {"P4", sharedTrials}, {"P5", besideTrials},
-		{"P6", readTrials}, {"P9", transactionTrials}, {"P11", recoveryTrials}, {"P12", steadyTrials}, {"P15", idleTrials}, {"P16", writtenTrials},
-		{"growth", growthTrials},
+		{"P1", burstTrials}, {"P2", sustainedTrials}, {"P3", flushTrials}, {"P4", sharedTrials}, {coresGroup, coreTrials},
+		{"P5", besideTrials}, {"P6", readTrials}, {"P9", transactionTrials}, {"P11", recoveryTrials}, {"P12", steadyTrials},
+		{"P15", idleTrials}, {"P16", writtenTrials}, {"growth", growthTrials},
 	} {
 		if s.wanted(p.name) {
 			for _, t := range p.make(&sc) {
@@ -194,7 +200,9 @@ const (
 
 func (t *trial) estimate() Estimate {
 	e := t.config.Estimate()
-	if t.sides != nil { // the sides measure one number per round and do more work for it
+	if t.needs != nil {
+		e = t.needs(&t.config)
+	} else if t.sides != nil { // the sides measure one number per round and do more work for it
 		c := &t.config
 		e.Disk += int64(c.Partitions) * (64 << 10)
 		e.Time = time.Duration(c.Rounds)*(c.Length+time.Duration(c.Producers)*opTime) + time.Duration(c.Transactions)*othersTime + time.Duration(c.Partitions)*partitionTime
@@ -206,6 +214,8 @@ func (t *trial) estimate() Estimate {
 // Suite runs the workloads for the performance goals and compares the results with them.
 // Errors are the same as for Run. The first trial that fails ends the suite, and the
 // report has the trials before it.
+//
+// The group "cores" lowers GOMAXPROCS for the whole process during its rounds, and sets it back afterwards.
 func Suite(ctx context.Context, w *Workspace, s SuiteConfig) (*Report, error) {
 	setDefault(&s.Profile, Quick)
 	r := &Report{Started: time.Now(), Profile: string(s.Profile)}

@@ -18,7 +18,7 @@ func TestSuite(t *testing.T) {
 	defer func() { scales[Quick] = before }()
 	scales[Quick] = scale{rounds: 1, few: 1, length: time.Millisecond, warmup: time.Millisecond, burst: 64 << 10,
 		sustained: 256 << 10, segment: 1 << 20, sustainedSize: []int{1 << 10}, recovered: []int64{256 << 10},
-		idle: 5, writers: 8, producers: 50, transactions: 30, rate: 1000}
+		idle: 5, writers: 8, producers: 50, transactions: 30, rate: 1000, coreBytes: 64 << 10}
 	r, err := Suite(t.Context(), workspace(t), SuiteConfig{})
 	if err != nil {
 		t.Fatal(err)
@@ -32,7 +32,7 @@ func TestSuite(t *testing.T) {
 	for _, row := range r.Rows {
 		promise, _, _ := strings.Cut(row.ID, "/")
 		seen[promise] = true
-		withoutGoal := slices.Contains(onlyReported, row.ID)
+		withoutGoal := slices.Contains(onlyReported, row.ID) || promise == coresGroup
 		judged := !withoutGoal && !row.Disturbed
 		if row.Measured == nil || row.Holds != nil != judged || row.Spread == nil || row.Goal == "" != withoutGoal || row.What == "" {
 			t.Errorf("row %+v", row)

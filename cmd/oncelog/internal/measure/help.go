@@ -95,6 +95,11 @@ A row is marked noisy if its rounds differ by more than 25%, if it has fewer
 than three rounds, or if other programs use more than a fifth of the processors.
 Disturbed rounds are repeated while time remains.
 
+The group cores raises GOMAXPROCS step by step, and shows how much of the drive,
+the flusher and the processors is in use. It names the busiest of them as the
+bottleneck if that reaches 80%, and otherwise says that the bottleneck is
+unknown. The quick suite has at most three steps, and only records of 1 KiB.
+
 --goals adds the project's own performance goals and the ids of the rows. The
 JSON output always has them. A missed goal is not an error.
 

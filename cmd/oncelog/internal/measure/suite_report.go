@@ -69,6 +69,9 @@ func showGroup(w io.Writer, p bench.Promise, rows []bench.Row, goals bool) {
 		if row.Share == nil && row.Reference != nil {
 			suiteLine(w, "    compared with "+row.Baseline, row.Metric.Text(*row.Reference), "", "", "")
 		}
+		if b := row.Bottleneck; b != nil {
+			fmt.Fprintf(w, "    in use: %s\n    %s\n", b.Shares(), b)
+		}
 		if goals {
 			fmt.Fprintf(w, "    %s: %s\n", row.ID, goalText(row))
 		}

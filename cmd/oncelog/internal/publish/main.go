@@ -75,7 +75,9 @@ func (p *publisher) printTables(context.Context) error {
 		return err
 	}
 	for i := range r.Tables {
-		if t := &r.Tables[i]; len(p.only) == 0 || slices.Contains(p.only, t.Benchmark) {
+		t := &r.Tables[i]
+		chosen := len(p.only) == 0 || slices.Contains(p.only, t.Benchmark)
+		if chosen && t.IsMeasured() {
 			fmt.Fprint(p.out, t.Section())
 		}
 	}

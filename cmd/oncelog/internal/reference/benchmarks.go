@@ -27,8 +27,8 @@ func (r *Results) headlines() (columns []string, rows []Row) {
 	return r.Columns, rows
 }
 
-// isMeasured reports whether the table has any value or ratio.
-func (t *Table) isMeasured() bool {
+// IsMeasured reports whether the table has any value or ratio.
+func (t *Table) IsMeasured() bool {
 	return slices.ContainsFunc(t.Rows, func(row Row) bool {
 		return len(row.Ratio) > 0 || slices.ContainsFunc(row.Values, func(v *float64) bool { return v != nil })
 	})
@@ -39,7 +39,7 @@ func (t *Table) isMeasured() bool {
 func (r *Results) Page() string {
 	var tables []*Table
 	for i := range r.Tables {
-		if t := &r.Tables[i]; t.Page && t.isMeasured() {
+		if t := &r.Tables[i]; t.Page && t.IsMeasured() {
 			tables = append(tables, t)
 		}
 	}
