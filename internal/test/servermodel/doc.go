@@ -12,7 +12,7 @@
 // its required share, and 2 after an error.
 //
 // The program has four parts:
-//   - Package server models the drive, the kernel and the file system.
+//   - Package nvme models the drive, the kernel and the file system.
 //   - Package load has the writers, and measures them.
 //   - Command modelround runs one round, with the virtual clock of Go's build tag faketime.
 //   - This command has the rows, and starts modelround for each round. It keeps the real clock, so that it can end

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/test/servermodel/server"
+	"github.com/oncelog/oncelog/internal/test/servermodel/nvme"
 )
 
 // settings are the flags.
@@ -123,7 +123,7 @@ func (s *settings) run(ctx context.Context, out io.Writer) error {
 
 // measure runs the rounds of a row.
 func (s *settings) measure(ctx context.Context, r row) (outcome, error) {
-	costs := server.NVMe(s.gbps)
+	costs := nvme.Server(s.gbps)
 	o := outcome{row: r, bare: r.work.BareRate(&costs)}
 	if !s.hasRequirements() {
 		o.required = 0

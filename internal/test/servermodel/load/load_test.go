@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/test/servermodel/server"
+	"github.com/oncelog/oncelog/internal/test/servermodel/nvme"
 )
 
 func TestParse(t *testing.T) {
@@ -26,7 +26,7 @@ func TestParse(t *testing.T) {
 }
 
 func TestBareRate(t *testing.T) {
-	costs := server.NVMe(5)
+	costs := nvme.Server(5)
 	// A writer of 20,000 bytes prepares for 6 µs, transfers for 4 µs, and waits for 50 µs.
 	for writers, want := range map[int]float64{3: 3 / 60e-6, 64: 1 / 4e-6} {
 		got := Work{ValueBytes: 20_000, Partitions: 1, Writers: writers}.BareRate(&costs)
@@ -51,7 +51,7 @@ func TestDrive_LeavesOutTheWarmUp(t *testing.T) {
 			return nil
 		}
 		m := &meter{warmUp: phase{10, time.Hour}, measured: phase{math.MaxInt, 5500 * time.Microsecond}}
-		got, err := w.drive(t.Context(), op, &server.Costs{Tick: time.Microsecond}, m)
+		got, err := w.drive(t.Context(), op, &nvme.Costs{Tick: time.Microsecond}, m)
 		if err != nil || math.Round(got.Rate) != math.Round(1/11e-6) || got.P99 != 59*time.Microsecond {
 			t.Errorf("got %+v and %v, want an operation every 11 µs and a p99 of 59 µs", got, err)
 		}
@@ -68,7 +68,7 @@ func TestDrive_ReportsAFailedOperation(t *testing.T) {
 			return nil
 		}
 		endless := phase{math.MaxInt, math.MaxInt64}
-		_, err := Work{ValueBytes: 1, Partitions: 1, Writers: 4}.drive(t.Context(), op, &server.Costs{}, &meter{warmUp: endless})
+		_, err := Work{ValueBytes: 1, Partitions: 1, Writers: 4}.drive(t.Context(), op, &nvme.Costs{}, &meter{warmUp: endless})
 		if !errors.Is(err, broken) {
 			t.Errorf("got %v, want %v", err, broken)
 		}
@@ -80,8 +80,8 @@ func TestRun_RealClock(t *testing.T) {
 	for _, w := range []Work{{64 << 10, 2, 8, 0}, {100, 4, 4, 2}} {
 		t.Run(w.String(), func(t *testing.T) {
 			t.Parallel()
-			costs := server.NVMe(0.1)
-			s, err := oncelog.Open("/store", oncelog.Options{FS: server.NewFS(costs), JournalBytes: 4 << 20})
+			costs := nvme.Server(0.1)
+			s, err := oncelog.Open("/store", oncelog.Options{FS: nvme.NewFS(costs), JournalBytes: 4 << 20})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/test/servermodel/server"
+	"github.com/oncelog/oncelog/internal/test/servermodel/nvme"
 )
 
 // The limits of a round. The warm-up passes the whole journal once, and the measurement several times.
@@ -21,7 +21,7 @@ const (
 )
 
 // Run measures one round of the work in an empty store, whose file system has these costs.
-func (w Work) Run(ctx context.Context, s *oncelog.Store, costs *server.Costs) (Result, error) {
+func (w Work) Run(ctx context.Context, s *oncelog.Store, costs *nvme.Costs) (Result, error) {
 	op, err := w.prepare(ctx, s)
 	if err != nil {
 		return Result{}, err
@@ -41,7 +41,7 @@ func (w Work) Run(ctx context.Context, s *oncelog.Store, costs *server.Costs) (R
 }
 
 // drive runs the writers until the meter has its result, or until an operation fails.
-func (w Work) drive(ctx context.Context, op operation, costs *server.Costs, m *meter) (Result, error) {
+func (w Work) drive(ctx context.Context, op operation, costs *nvme.Costs, m *meter) (Result, error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	m.began = time.Now()

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/test/servermodel/server"
+	"github.com/oncelog/oncelog/internal/test/servermodel/nvme"
 )
 
 // transactionRecordBytes is the size of each value in a transaction.
@@ -77,12 +77,12 @@ func (w Work) preparation() time.Duration {
 	if w.Touched > 0 {
 		return time.Duration(8+3*w.Touched) * time.Microsecond
 	}
-	return server.Cost{Call: time.Microsecond, Byte: 0.25}.Of(w.Bytes())
+	return nvme.Cost{Call: time.Microsecond, Byte: 0.25}.Of(w.Bytes())
 }
 
 // BareRate returns the operations in a second of writers that use the drive directly. Each of them prepares
 // its bytes, writes them once and flushes, so either the drive's bandwidth or its latency limits them.
-func (w Work) BareRate(c *server.Costs) float64 {
+func (w Work) BareRate(c *nvme.Costs) float64 {
 	byBandwidth := c.GBps * 1e9 / float64(w.Bytes())
 	cycle := w.preparation() + c.Transfer(w.Bytes()) + c.Latency + c.Flush
 	return min(byBandwidth, float64(w.Writers)/cycle.Seconds())

@@ -19,20 +19,20 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/test/servermodel/load"
-	"github.com/oncelog/oncelog/internal/test/servermodel/server"
+	"github.com/oncelog/oncelog/internal/test/servermodel/nvme"
 )
 
 func main() {
 	cores := flag.Int("cores", 1, "the number of cores that the store sees")
 	gbps := flag.Float64("drive", 1, "the drive's bandwidth in GB/s")
 	flag.Parse()
-	if err := run(flag.Arg(0), *cores, server.NVMe(*gbps)); err != nil {
+	if err := run(flag.Arg(0), *cores, nvme.Server(*gbps)); err != nil {
 		fmt.Fprintln(os.Stderr, "modelround:", err)
 		os.Exit(1)
 	}
 }
 
-func run(row string, cores int, costs server.Costs) error {
+func run(row string, cores int, costs nvme.Costs) error {
 	if !hasVirtualClock() {
 		return errors.New("the clock is real: build this program with CGO_ENABLED=0 and -tags faketime")
 	}
@@ -40,7 +40,7 @@ func run(row string, cores int, costs server.Costs) error {
 	if err != nil {
 		return err
 	}
-	store, err := open(server.NewFS(costs), cores)
+	store, err := open(nvme.NewFS(costs), cores)
 	if err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func hasVirtualClock() bool {
 
 // open opens a store that takes its settings from so many cores. Afterwards the program runs on one thread,
 // which makes the order of its goroutines independent of the machine's load.
-func open(fsys *server.FS, cores int) (*oncelog.Store, error) {
+func open(fsys *nvme.FS, cores int) (*oncelog.Store, error) {
 	// With several threads, the garbage collector can wait for a time that never comes.
 	percent := debug.SetGCPercent(-1)
 	defer debug.SetGCPercent(percent)

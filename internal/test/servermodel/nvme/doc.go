@@ -1,4 +1,4 @@
-// Package server models the drive, the kernel and the ext4 file system of a server with NVMe storage.
+// Package nvme models the drive, the kernel and the ext4 file system of a server with NVMe storage.
 //
 // [FS] keeps its files in memory, and sleeps for as long as each call would take. It is meant for a virtual
 // clock that moves only while all goroutines wait. Each goroutine then has a core of its own, and the
@@ -17,4 +17,4 @@
 // consumers or "os" durability. It was never compared with a real server.
 //
 // All types are safe for concurrent use.
-package server
+package nvme

@@ -1,4 +1,4 @@
-package server
+package nvme
 
 import "time"
 
@@ -29,9 +29,9 @@ type Cost struct {
 	Byte float64 // nanoseconds
 }
 
-// NVMe returns the costs of a server whose drive writes and flushes a block in 50 µs. The processor times
+// Server returns the costs of a server whose drive writes and flushes a block in 50 µs. The processor times
 // were measured with Linux and ext4 on a Skylake core of 2 GHz. The times of the drive are assumed.
-func NVMe(gbps float64) Costs {
+func Server(gbps float64) Costs {
 	return Costs{
 		GBps:      gbps,
 		Latency:   20 * time.Microsecond,

@@ -1,4 +1,4 @@
-package server
+package nvme
 
 // extent is the bytes [from, to) of a file.
 type extent struct{ from, to int64 }
