@@ -202,7 +202,7 @@ func (t topicState) OffsetsText() string { return sumText(numberText, t.Offsets,
 func (t topicState) Cleanup() string {
 	switch {
 	case oncelog.TopicPartition{Topic: t.Name}.Internal():
-		return "trimmed"
+		return "pruned"
 	case !t.Known:
 		return "unknown"
 	}
