@@ -123,7 +123,7 @@ func countCommitted(t *testing.T, store *oncelog.Store, partition int) (n int) {
 	return n
 }
 
-func succeed(t *testing.T, err error) {
+func succeed(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
