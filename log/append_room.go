@@ -25,7 +25,8 @@ func (l *Log) makeRoomLocked(h *batch.Header, now int64, reserve Reserve) error 
 	}
 	need := reserve.roomFor(h.Size)
 	roll := l.mustRoll(c, h, now)
-	if (roll || !l.active.Claim(need)) && reserve == ReserveNone && l.isBacklogFull() {
+	fits := !roll && l.active.Claim(need)
+	if !fits && reserve == ReserveNone && l.isBacklogFull() {
 		return lackCheckpoint
 	}
 	if roll {
@@ -40,7 +41,7 @@ func (l *Log) makeRoomLocked(h *batch.Header, now int64, reserve Reserve) error 
 			return err
 		}
 	}
-	if !l.active.Claim(need) {
+	if !fits && !l.active.Claim(need) {
 		return lackBlocks
 	}
 	if reserve == ReserveNone { // other batches may have used the reserve
