@@ -327,9 +327,8 @@ func (l *Log) applyLocked(h *batch.Header, m *batch.Marker, data []byte, now int
 	s.Publish(size)
 	l.front.Publish(h.NextOffset(), firstUndecided(l.table), completed)
 	ordered.Int64(&l.metrics.appendedBytes, l.metrics.appendedBytes.Load()+size)
-	if pieces := (pos+size)/writeBackBytes - pos/writeBackBytes; pieces > 0 && l.journal() == nil {
-		l.jobs.writeBack.Schedule()
-		l.throttle().Charge(throttled{l}, pieces*writeBackBytes, &l.gate)
+	if crosses(pos, size, wal.PieceBytesMin) && l.journal() == nil {
+		l.notePiecesLocked(pos, size)
 	}
 	return nil
 }

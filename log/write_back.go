@@ -4,14 +4,30 @@ import (
 	"errors"
 	"math"
 
+	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/internal/appendlock"
 	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 
 // writeBackBytes is the size of the pieces in which the write buffer is written into
-// segments. They begin at multiples of it, so that the kernel can use large pages.
-const writeBackBytes = 256 << 10
+// segments. They begin at multiples of it, so that the kernel can use large pages. They are
+// smaller while the slots of oncelog.tail are scarce; see wal.Writer.PieceBytes.
+const writeBackBytes = wal.PieceBytes
+
+// crosses reports whether size bytes from pos on complete a piece.
+func crosses(pos, size, pieceBytes int64) bool { return (pos+size)/pieceBytes > pos/pieceBytes }
+
+// notePiecesLocked has the pieces written back that an append without a journal has completed, and charges them
+// to the throttle. The append has size bytes from pos on.
+func (l *Log) notePiecesLocked(pos, size int64) {
+	if crosses(pos, size, l.writer.Load().PieceBytes()) {
+		l.jobs.writeBack.Schedule()
+	}
+	if pieces := (pos+size)/writeBackBytes - pos/writeBackBytes; pieces > 0 {
+		l.throttle().Charge(throttled{l}, pieces*writeBackBytes, &l.gate)
+	}
+}
 
 // startSyncBytes returns the size of the pieces that start for the disk before a checkpoint. A
 // flush of the journal waits behind each for as long as the disk needs for it, so they are small:
@@ -44,7 +60,7 @@ func (l *Log) writeBack(all bool) error {
 			}
 		}
 		if !all {
-			below -= below % writeBackBytes
+			below -= below % l.writer.Load().PieceBytes()
 		}
 		err := s.WriteBack(below)
 		if err == nil && !all && at.Segment >= 0 {

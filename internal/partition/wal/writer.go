@@ -72,6 +72,23 @@ func (w *Writer) Reserve(b *Buffer, pos, offset int64, size int) (at Target, noM
 	return TargetBuffer, true
 }
 
+// Sizes of the pieces in which a write buffer is written back.
+const (
+	PieceBytes    = buffer.PieceBytes
+	PieceBytesMin = buffer.PieceBytesMin
+)
+
+// PieceBytes returns the size of the pieces that are due now, a power of two; see buffer.Slots.PieceBytes. It does
+// not need the append lock, and w may be nil.
+func (w *Writer) PieceBytes() int64 {
+	if w != nil {
+		if slots, ok := w.memory.(*buffer.Slots); ok {
+			return slots.PieceBytes()
+		}
+	}
+	return PieceBytes
+}
+
 // MemoryFreed returns the signal for the write buffer of a log with a journal. It takes no lock.
 func (w *Writer) MemoryFreed() *wait.Signal { return w.memory.Freed() }
 

@@ -233,6 +233,10 @@ const HandOverLost Bug = "hand-over of the journal's lock lost"
 // histories of a whole store show it. Those of package tail do.
 const StaleSlot Bug = "stale slot replayed"
 
+// PieceOverGap: a write-back joins two chunks of a write buffer into one write, although an
+// append between them went directly to the segment.
+const PieceOverGap Bug = "write-back joins chunks over a gap"
+
 // GapPassed: a reader continues after a missing segment without an error.
 const GapPassed Bug = "missing segment passed over"
 

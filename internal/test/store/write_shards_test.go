@@ -35,6 +35,11 @@ func (f hookedFile) WriteAt(p []byte, pos int64) (int, error) {
 	return f.File.WriteAt(p, pos)
 }
 
+func (f hookedFile) WriteVAt(bufs [][]byte, pos int64) (int, error) {
+	f.before(f.Name())
+	return f.File.WriteVAt(bufs, pos)
+}
+
 // The write-back of partition 0 hangs until that of partition 1 has begun.
 func TestWriteBack_NeighbourGoesOn(t *testing.T) {
 	hangs, other := make(chan struct{}), make(chan struct{})

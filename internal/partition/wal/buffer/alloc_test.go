@@ -39,3 +39,28 @@ func TestBuffer_NoAllocation(t *testing.T) {
 		})
 	}
 }
+
+// TestGrow_BatchFillsSlot checks that appends allocate nothing although each of them takes another slot.
+func TestGrow_BatchFillsSlot(t *testing.T) {
+	if raceEnabled {
+		t.Skip("the race detector allocates")
+	}
+	const appends = 60
+	slots := openSlots(t, vfs.NewMem(), SlotsOptions{Bytes: 8 << 20, Partitions: 100})
+	buffer, b := New(quiet{}, identity(1)), newBatch(0, slots.ChunkMax(), 1)
+	pos := int64(0)
+	put := func() {
+		if !buffer.Reserve(slots, pos, 0, len(b)) {
+			t.Fatalf("no slot after %d bytes", pos)
+		}
+		putAt(buffer, b, pos)
+		pos += int64(len(b))
+	}
+	for range appends + 1 { // uses each slot once
+		put()
+	}
+	buffer.Forget()
+	if got := testing.AllocsPerRun(appends, put); got != 0 {
+		t.Errorf("%g allocations for each append", got)
+	}
+}

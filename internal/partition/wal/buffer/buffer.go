@@ -26,14 +26,14 @@ type Buffer struct {
 	// Invariant: the chunks are in order of position and do not overlap. What
 	// was put and is in no chunk is in the file: a chunk is taken out of the
 	// list after its last byte was written, and loses its memory after that.
-	chunks atomic.Pointer[[]*Chunk]
-	mu     sync.Mutex // leaf: guards replacing chunks
+	chunks chunkList
 
 	current *Chunk // of chunks, the one that takes more; appender only
 	recent  int    // bytes put since the buffer was last idle; appender only
 
 	failed    error // of the first write that failed; guarded by writeMu
 	syncedEnd int64 // WriteOnce has made the bytes below it durable; guarded by writeMu
+	piece     piece // the write in progress; guarded by writeMu
 
 	evicted atomic.Pointer[evicted] // set before the chunks leave the list; nil: nothing was
 }
@@ -48,9 +48,7 @@ var _ vfs.File = (*Buffer)(nil)
 
 // New returns an empty buffer over a file, which belongs to it from now on.
 func New(file vfs.File, id Identity) *Buffer {
-	b := &Buffer{file: file, id: id}
-	b.chunks.Store(new([]*Chunk))
-	return b
+	return &Buffer{file: file, id: id}
 }
 
 // Reserve makes room for a batch of size bytes with base offset offset, which Put will get
@@ -83,14 +81,11 @@ func (b *Buffer) Grow(s Source, pos, offset int64, size int) bool {
 	if c == nil {
 		return false
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	list := *b.chunks.Load()
+	list := b.chunks.load()
 	if n := len(list); n > 0 && list[n-1].end() > pos {
 		invariant.Check(false, "a chunk from %d after one that ends at %d", pos, list[n-1].end())
 	}
-	grown := append(slices.Clip(slices.Clone(list)), c)
-	b.chunks.Store(&grown)
+	b.chunks.add(c)
 	b.current = c
 	return true
 }
@@ -116,7 +111,7 @@ func (b *Buffer) Drop() bool {
 		b.Skip()
 	}
 	b.dropDrained()
-	return len(*b.chunks.Load()) == 0
+	return len(b.chunks.load()) == 0
 }
 
 // dropDrained drops the chunks that are closed and written whole.
@@ -125,28 +120,12 @@ func (b *Buffer) dropDrained() { b.dropIf((*Chunk).drained) }
 // dropIf removes from the list the chunks for which away returns true, and drops them.
 // Calls may overlap: each chunk is dropped by the call that removed it.
 func (b *Buffer) dropIf(away func(*Chunk) bool) {
-	if list := *b.chunks.Load(); !slices.ContainsFunc(list, away) {
+	if list := b.chunks.load(); !slices.ContainsFunc(list, away) {
 		return
 	}
-	for _, c := range b.takeOut(away) {
+	for _, c := range b.chunks.takeOut(away) {
 		c.drop()
 	}
-}
-
-func (b *Buffer) takeOut(away func(*Chunk) bool) (out []*Chunk) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	list := *b.chunks.Load()
-	kept := make([]*Chunk, 0, len(list))
-	for _, c := range list {
-		if away(c) {
-			out = append(out, c)
-		} else {
-			kept = append(kept, c)
-		}
-	}
-	b.chunks.Store(&kept)
-	return out
 }
 
 // MemoryBytes returns the size of the memory that the chunks have.
@@ -155,7 +134,7 @@ func (b *Buffer) MemoryBytes() int64 {
 		return 0
 	}
 	var total int64
-	for _, c := range *b.chunks.Load() {
+	for _, c := range b.chunks.load() {
 		total += int64(c.size)
 	}
 	return total

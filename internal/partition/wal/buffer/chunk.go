@@ -58,9 +58,11 @@ type recycler interface {
 	recycle(c *Chunk)
 }
 
-// newChunk returns a chunk with one reference, that of the buffer's list.
-func newChunk(h recycler, mem []byte, start int64) *Chunk {
-	c := &Chunk{start: start, mem: mem, size: len(mem), recycler: h}
+// init prepares a zero Chunk. It has one reference then, that of the buffer's list.
+func (c *Chunk) init(h recycler, mem []byte, start int64) *Chunk {
+	c.start = start
+	c.mem, c.size = mem, len(mem)
+	c.recycler = h
 	c.refs.Store(1)
 	return c
 }

@@ -18,7 +18,7 @@ func (b *Buffer) Cut(pos int64) {
 	b.Skip()
 	b.syncedEnd = min(b.syncedEnd, pos)
 	b.dropIf(func(c *Chunk) bool { return c.start >= pos })
-	for _, c := range *b.chunks.Load() {
+	for _, c := range b.chunks.load() {
 		if c.end() > pos {
 			c.cut(int(pos - c.start))
 		}
@@ -46,7 +46,7 @@ func (b *Buffer) Evict(below int64, reason error) bool {
 	defer b.writeMu.Unlock()
 	b.Skip()
 	due := func(c *Chunk) bool { return c.end() <= below }
-	for _, c := range *b.chunks.Load() {
+	for _, c := range b.chunks.load() {
 		if due(c) && !c.drained() && b.evicted.Load() == nil {
 			b.evicted.Store(&evicted{from: c.start + c.written.Load(), reason: reason})
 		}
@@ -60,7 +60,7 @@ func (b *Buffer) Evict(below int64, reason error) bool {
 func (b *Buffer) Close() error {
 	b.Skip()
 	b.dropDrained()
-	for _, c := range b.takeOut(func(*Chunk) bool { return true }) {
+	for _, c := range b.chunks.takeOut(func(*Chunk) bool { return true }) {
 		if c.slot != nil {
 			c.slot.keep()
 		}

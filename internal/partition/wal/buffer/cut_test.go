@@ -23,7 +23,7 @@ func TestEvict_AfterFailedWrite(t *testing.T) {
 		t.Fatalf("write back: %v", err)
 	}
 	written := int64(len(all)) - buffer.Unwritten(math.MaxInt64)
-	list := *buffer.chunks.Load()
+	list := buffer.chunks.load()
 	last := list[len(list)-1].start // its bytes are not in the journal yet
 
 	reason := errors.New("evicted")

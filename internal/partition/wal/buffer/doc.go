@@ -20,8 +20,8 @@
 // Left to others: what is durable, when to write back and up to where, whether a slot
 // continues a segment, and to keep readers below what is published.
 //
-// Put, ReadAt and WriteBack allocate nothing. ReadAt takes no lock, Put one for each new
-// chunk. See Buffer for what may run concurrently.
+// Put and ReadAt allocate nothing, and WriteBack only to release chunks. ReadAt takes no lock,
+// Put one for each new chunk. See Buffer for what may run concurrently.
 //
 // # The file of Slots
 //

@@ -6,7 +6,7 @@ func (b *Buffer) IsFiled(end int64) bool {
 	if b == nil {
 		return true
 	}
-	for _, c := range *b.chunks.Load() {
+	for _, c := range b.chunks.load() {
 		if written := c.start + c.written.Load(); written < min(c.end(), end) {
 			return false
 		}

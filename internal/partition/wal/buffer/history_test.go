@@ -106,10 +106,33 @@ func (h *history) step() {
 	}
 }
 
+// checkKilled returns an error unless the segments and the slots together have all that was published, after the
+// process has ended now.
+func (h *history) checkKilled() error {
+	killed := h.fsys.KillClone()
+	slots, err := ReadSlots(killed, ".", smallSlots.Boot)
+	must(h.t, err)
+	for _, p := range h.partitions {
+		file, err := vfs.ReadFile(killed, p.buffer.Name(), 1<<30)
+		must(h.t, err)
+		got := make([]byte, len(p.bytes))
+		copy(got, file)
+		for _, s := range slots {
+			if s.Identity == p.id {
+				copy(got[s.Pos:], s.Bytes)
+			}
+		}
+		if !bytes.Equal(got, p.bytes) {
+			return fmt.Errorf("partition %d has other bytes than were published", p.id.Partition)
+		}
+	}
+	return nil
+}
+
 // expect returns what the slots should have, according to the buffers.
 func (h *history) expect() (want []Slot) {
 	for _, p := range h.partitions {
-		for _, c := range *p.buffer.chunks.Load() {
+		for _, c := range p.buffer.chunks.load() {
 			if c.filled.Load() == 0 {
 				continue
 			}
@@ -125,7 +148,7 @@ func (h *history) expect() (want []Slot) {
 }
 
 // TestReadSlots_AfterKill checks that after a kill the slots have exactly what was published
-// and not yet drained, whatever they had before.
+// and not yet drained, whatever they had before, and that the segments have the rest.
 func TestReadSlots_AfterKill(t *testing.T) {
 	for seed := range uint64(10) {
 		h := newHistory(t, seed, 3)
@@ -133,6 +156,9 @@ func TestReadSlots_AfterKill(t *testing.T) {
 			h.step()
 			got, err := ReadSlots(h.fsys.KillClone(), ".", smallSlots.Boot)
 			must(t, err)
+			if err := h.checkKilled(); err != nil {
+				t.Fatalf("seed %d: %v", seed, err)
+			}
 			want := h.expect()
 			if len(got) != len(want) {
 				t.Fatalf("seed %d: %d slots, want %d", seed, len(got), len(want))

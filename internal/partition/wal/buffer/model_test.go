@@ -187,7 +187,7 @@ func TestBuffer_Model(t *testing.T) {
 // Unwritten returns the number of bytes below a position that are only in memory.
 func (b *Buffer) Unwritten(below int64) int64 {
 	var total int64
-	for _, c := range *b.chunks.Load() {
+	for _, c := range b.chunks.load() {
 		total += max(0, min(c.end(), below)-c.start-c.written.Load())
 	}
 	return total

@@ -32,3 +32,21 @@ func TestPlanted_StaleSlot(t *testing.T) {
 	}
 	t.Error("not found")
 }
+
+// TestPlanted_PieceOverGap checks that random histories with kills, as in TestReadSlots_AfterKill, find a write-back
+// that joins chunks with other bytes between them.
+func TestPlanted_PieceOverGap(t *testing.T) {
+	plant.Set(plant.PieceOverGap)
+	defer plant.Set(plant.None)
+	for seed := range uint64(10) {
+		h := newHistory(t, seed, 3)
+		for range 400 {
+			h.step()
+			if err := h.checkKilled(); err != nil {
+				t.Logf("seed %d: %v", seed, err)
+				return
+			}
+		}
+	}
+	t.Error("not found")
+}

@@ -69,7 +69,7 @@ func (p *Pool) Stats() PoolStats {
 // is less memory.
 func (p *Pool) Take(_ Identity, pos, _ int64, size, hint int) *Chunk {
 	if mem := p.take(size, hint); mem != nil {
-		return newChunk(p, mem, pos)
+		return new(Chunk).init(p, mem, pos)
 	}
 	return nil
 }

@@ -76,7 +76,7 @@ func TestPool_ChunkSizes(t *testing.T) {
 	p := NewPool(8 << 20)
 	buffer := New(openFile(t, vfs.NewMem(), "segment"), identity(1))
 	fill(t, buffer, p, 3<<20, 1000)
-	list := *buffer.chunks.Load()
+	list := buffer.chunks.load()
 	if first, last := list[0].size, list[len(list)-1].size; first != ChunkBytesMin || last != ChunkBytesMax {
 		t.Errorf("first chunk of %d bytes, last of %d", first, last)
 	}

@@ -20,7 +20,7 @@ func (b *Buffer) ReadAt(p []byte, pos int64) (int, error) {
 	}
 	for n := 0; n < len(p); {
 		at := pos + int64(n)
-		c, next := find(*b.chunks.Load(), at)
+		c, next := find(b.chunks.load(), at)
 		if c != nil {
 			// 0 if the chunk was dropped just now. Then the list no longer has it, and its
 			// bytes are in the file.

@@ -23,6 +23,7 @@ type slot struct {
 	stale atomic.Int32
 
 	header slotHeader // as in block; used by the chunk that has the slot
+	spare  []Chunk    // for the next uses of the slot; used by Take
 	missed missed     // guarded by Slots.mu
 	kept   bool       // in use until the next recovery; guarded by Slots.mu
 	idle   bool       // kept, and no longer read; guarded by Slots.mu
@@ -35,6 +36,9 @@ const (
 	staleAll    = 2 // data and descriptors too
 )
 
+// batchRoom returns the size of the largest batch that fits into a slot of so many bytes.
+func batchRoom(slotBytes int64) int64 { return slotBytes - blockBytes - descriptorSize }
+
 // newSlot returns slot n; mem is its part of the mapping.
 func newSlot(s *Slots, n int, mem []byte) *slot {
 	return &slot{
@@ -43,6 +47,21 @@ func newSlot(s *Slots, n int, mem []byte) *slot {
 		area:      mem[blockBytes:],
 		published: (*atomic.Uint64)(unsafe.Pointer(&mem[posPublished])),
 	}
+}
+
+// chunksAllocated is the number of chunks that a slot allocates at once. One large batch can fill a slot, and it
+// must not cost an allocation.
+const chunksAllocated = 16
+
+// newChunk returns the chunk of a new use of the slot, which begins at position pos.
+func (s *slot) newChunk(pos int64) *Chunk {
+	if len(s.spare) == 0 {
+		s.spare = make([]Chunk, chunksAllocated)
+	}
+	c := s.spare[0].init(s.slots, s.area, pos)
+	s.spare = s.spare[1:]
+	c.slot = s
+	return c
 }
 
 // publishedWord packs the number of batches and their size into one word. So the two agree, at

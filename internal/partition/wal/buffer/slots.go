@@ -16,11 +16,12 @@ import (
 
 // SlotsOptions describes the mapped file of Slots.
 type SlotsOptions struct {
-	Bytes     int64    // of the whole file, at most; 0: 64 MiB
-	SlotBytes int64    // of a slot, a multiple of 4 KiB, at least 16 KiB; 0: 1 MiB
-	Boot      [16]byte // vfs.Place.Boot of the directory
-	Store     [8]byte  // identifies the store; ReadStore returns it
-	GoesOn    bool     // the slots of an existing file with the same header are freed in memory only
+	Bytes      int64    // of the whole file, at most; 0: 64 MiB
+	SlotBytes  int64    // of a slot, at most; a multiple of 4 KiB, at least 16 KiB; 0: 1 MiB
+	Partitions int      // that may use the file; the slots are smaller if SlotBytes leaves too few for them
+	Boot       [16]byte // vfs.Place.Boot of the directory
+	Store      [8]byte  // identifies the store; ReadStore returns it
+	GoesOn     bool     // the slots of an existing file with the same header are freed in memory only
 }
 
 func (o SlotsOptions) withDefaults() SlotsOptions {
@@ -33,11 +34,26 @@ func (o SlotsOptions) withDefaults() SlotsOptions {
 	return o
 }
 
+// dividedBytesMin is the least size to which slots shrink for many partitions. Smaller ones cost more processor
+// time, and would send the common batches of 64 KiB past the buffer.
+const dividedBytesMin = 128 << 10
+
+// slotBytes returns the size of a slot. It halves SlotBytes until there are three slots for two partitions, because
+// a busy partition holds a second slot while its full one is written back.
+func (o SlotsOptions) slotBytes() int64 {
+	size := o.SlotBytes
+	wanted := int64(o.Partitions) * 3 / 2
+	for size > dividedBytesMin && (o.Bytes-blockBytes)/size < wanted {
+		size = max(size/2/blockBytes*blockBytes, dividedBytesMin)
+	}
+	return size
+}
+
 // header returns the header of the file, or an error if the options are invalid.
 func (o SlotsOptions) header() (fileHeader, error) {
-	h := fileHeader{slotBytes: o.SlotBytes, boot: o.Boot, store: o.Store}
-	if o.SlotBytes > 0 {
-		h.count = int(min((o.Bytes-blockBytes)/o.SlotBytes, fileBytesMax))
+	h := fileHeader{slotBytes: o.slotBytes(), boot: o.Boot, store: o.Store}
+	if h.slotBytes > 0 {
+		h.count = int(min((o.Bytes-blockBytes)/h.slotBytes, fileBytesMax))
 	}
 	if reason := h.wrong(); reason != "" {
 		return h, fmt.Errorf("buffer: a mapped file of %d bytes: %s", o.Bytes, reason)
@@ -50,12 +66,13 @@ func (o SlotsOptions) header() (fileHeader, error) {
 // use.
 type Slots struct {
 	// Set by OpenSlots.
-	fsys     vfs.FS
-	dir      string
-	mapping  vfs.Mapping
-	all      []*slot
-	chunkMax int
-	goesOn   bool
+	fsys      vfs.FS
+	dir       string
+	mapping   vfs.Mapping
+	all       []*slot
+	slotBytes int64
+	chunkMax  int
+	goesOn    bool
 
 	freed    wait.Signal
 	sequence atomic.Uint64 // of the last slot header
@@ -84,7 +101,8 @@ type SlotsStats struct {
 // slots are free, durably unless o.GoesOn. For a damaged file or one of a newer format it returns the errors
 // of ReadSlots.
 func OpenSlots(fsys vfs.FS, dir string, o SlotsOptions) (*Slots, error) {
-	h, err := o.withDefaults().header()
+	o = o.withDefaults()
+	h, err := o.header()
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +111,8 @@ func OpenSlots(fsys vfs.FS, dir string, o SlotsOptions) (*Slots, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	s := &Slots{fsys: vfs.Guard(fsys), dir: dir}
+	s := &Slots{fsys: vfs.Guard(fsys), dir: dir, slotBytes: h.slotBytes}
+	s.chunkMax = int(min(batchRoom(o.SlotBytes)/4, batchRoom(h.slotBytes)))
 	if err == nil && found.slotBytes == h.slotBytes && found.count == h.count {
 		s.goesOn = o.GoesOn && found == h
 		err = s.openExisting(name, h)
@@ -184,7 +203,6 @@ func (s *Slots) freeAll(f vfs.File, h fileHeader) (err error) {
 		s.all[i].free()
 		s.unused = append(s.unused, s.all[i])
 	}
-	s.chunkMax = (len(s.all[0].area) - descriptorSize) / 4
 	if s.goesOn {
 		return nil
 	}
@@ -200,8 +218,28 @@ func (s *Slots) freeAll(f vfs.File, h fileHeader) (err error) {
 	return f.Sync()
 }
 
-// ChunkMax implements Source. It returns a quarter of a slot.
+// ChunkMax implements Source. It returns a quarter of SlotsOptions.SlotBytes, or what fits into a slot if that is less.
 func (s *Slots) ChunkMax() int { return s.chunkMax }
+
+// PieceBytes returns the size of the pieces in which buffers should be written back now. A full slot stays taken
+// until the piece that it ends in is complete. So while more than half of the slots are taken, a piece is at most
+// half a slot, or PieceBytesMin.
+func (s *Slots) PieceBytes() int64 {
+	size := int64(PieceBytes)
+	for size > max(s.slotBytes/2, PieceBytesMin) {
+		size /= 2
+	}
+	if size < PieceBytes && !s.isScarce() {
+		return PieceBytes
+	}
+	return size
+}
+
+// isScarce reports whether more than half of the slots are taken.
+func (s *Slots) isScarce() bool {
+	stats := s.Stats()
+	return stats.Taken > stats.Slots/2
+}
 
 // Freed implements Source.
 func (s *Slots) Freed() *wait.Signal { return &s.freed }
@@ -230,9 +268,7 @@ func (s *Slots) Take(id Identity, pos, offset int64, size, _ int) *Chunk {
 		s.returnUntaken(sl)
 		return nil
 	}
-	c := newChunk(s, sl.area, pos)
-	c.slot = sl
-	return c
+	return sl.newChunk(pos)
 }
 
 func (s *Slots) takeUnused() *slot {

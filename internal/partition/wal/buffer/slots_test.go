@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -251,5 +252,56 @@ func TestSlots_ReclaimedAgain(t *testing.T) {
 	}
 	if got := s.Stats().Taken; got != 0 {
 		t.Errorf("%d slots are in use after all was written", got)
+	}
+}
+
+// TestOpenSlots_Partitions checks the size of the slots, and that a batch of the largest size survives a kill in each
+// of them.
+func TestOpenSlots_Partitions(t *testing.T) {
+	const quarter, overhead = 261_116, 4096 + 16
+	for _, c := range []struct {
+		o               SlotsOptions
+		slots, batchMax int
+	}{
+		{SlotsOptions{Partitions: 42}, 63, quarter},
+		{SlotsOptions{Partitions: 43}, 127, quarter},
+		{SlotsOptions{Partitions: 170}, 255, 256<<10 - overhead},
+		{SlotsOptions{Partitions: 171}, 511, 128<<10 - overhead},
+		{SlotsOptions{Partitions: 100_000}, 511, 128<<10 - overhead},
+		{SlotsOptions{Partitions: 25, Bytes: 8 << 20, SlotBytes: 404 << 10}, 40, 102_396},
+		{SlotsOptions{Partitions: 100, Bytes: 1 << 20, SlotBytes: 64 << 10}, 15, 15_356},
+	} {
+		fsys := vfs.NewMem()
+		s := openSlots(t, fsys, c.o)
+		if s.Stats().Slots != c.slots || s.ChunkMax() != c.batchMax {
+			t.Fatalf("%+v: %d slots for batches of %d bytes, want %d and %d", c.o, s.Stats().Slots, s.ChunkMax(), c.slots, c.batchMax)
+		}
+		b := newBatch(0, c.batchMax, 1)
+		for i := range c.slots {
+			buffer := New(quiet{}, identity(int32(i)))
+			if !buffer.Reserve(s, 0, 0, len(b)) {
+				t.Fatalf("%+v: no slot for partition %d", c.o, i)
+			}
+			_, err := putAt(buffer, b, 0)
+			must(t, err)
+		}
+		found, err := ReadSlots(fsys.KillClone(), ".", c.o.Boot)
+		must(t, err)
+		differs := func(s Slot) bool { return !bytes.Equal(s.Bytes, b) }
+		if len(found) != c.slots || slices.ContainsFunc(found, differs) {
+			t.Errorf("%+v: %d slots after a kill, or other bytes", c.o, len(found))
+		}
+	}
+}
+
+func TestSlots_PieceBytes(t *testing.T) {
+	for slotBytes, scarce := range map[int64]int64{1 << 20: 256 << 10, 512 << 10: 256 << 10, 384 << 10: 128 << 10, 128 << 10: 64 << 10, 16 << 10: 64 << 10} {
+		s := openSlots(t, vfs.NewMem(), SlotsOptions{Bytes: blockBytes + 4*slotBytes, SlotBytes: slotBytes})
+		for taken, want := range []int64{256 << 10, 256 << 10, 256 << 10, scarce, scarce} {
+			if got := s.PieceBytes(); got != want {
+				t.Errorf("pieces of %d bytes with %d of 4 slots of %d bytes taken, want %d", got, taken, slotBytes, want)
+			}
+			s.Take(identity(1), 0, 0, 100, 0)
+		}
 	}
 }

@@ -6,9 +6,9 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
-// writtenSlots is the number of slots that warming writes to: enough for a busy partition. It only
+// writtenBytes is the size of the slots that warming writes to: enough for a busy partition. It only
 // reads the others, because the kernel would have to write them to the device.
-const writtenSlots = 8
+const writtenBytes = 8 << 20
 
 // StartWarming touches every page of the unused slots, on a goroutine of its own, so that
 // later appends do not wait for memory. Slots that are taken meanwhile are left out. Close
@@ -20,7 +20,7 @@ func (s *Slots) StartWarming() {
 			if sl == nil {
 				return
 			}
-			sl.touch(cold <= writtenSlots) // appends take the slots that were warmed last
+			sl.touch(int64(cold)*s.slotBytes <= writtenBytes) // appends take the slots that were warmed last
 			s.putWarm(sl)
 		}
 	})

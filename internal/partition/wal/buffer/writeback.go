@@ -7,10 +7,6 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
-// pieceBytes is the largest write of a WriteBack. Where possible, writes end at a multiple of
-// it in the file.
-const pieceBytes = 256 << 10
-
 // pageBytes is the size of a page in the kernel's cache.
 const pageBytes = 4 << 10
 
@@ -34,14 +30,13 @@ func (b *Buffer) WriteBack(below int64) (written int64, err error) {
 	if b.failed != nil {
 		return 0, b.failed
 	}
-	for _, c := range *b.chunks.Load() {
-		from, to := b.unwritten(c, below)
-		end, err := b.writeChunk(c, from, to)
-		written += end - from
-		c.written.Store(end - c.start)
-		if err != nil {
-			return written, err
-		}
+	list := b.chunks.load()
+	reached, written, err := b.write(list, below)
+	for _, c := range list {
+		c.written.Store(max(c.written.Load(), min(c.end(), reached)-c.start))
+	}
+	if err != nil {
+		return written, err
 	}
 	b.dropDrained()
 	return written, nil
@@ -78,13 +73,34 @@ func (b *Buffer) writeAndKeep(below int64) error {
 	if b.failed != nil {
 		return b.failed
 	}
-	for _, c := range *b.chunks.Load() {
+	_, _, err := b.write(b.chunks.load(), below)
+	return err
+}
+
+// write writes what the chunks have below a position and the file lacks. It returns the position below which the
+// file then has all their bytes, and the number of bytes that it wrote. The caller holds writeMu.
+func (b *Buffer) write(list []*Chunk, below int64) (reached, written int64, err error) {
+	if len(list) == 0 {
+		return 0, 0, nil
+	}
+	below = min(below, list[len(list)-1].end()) // Appends continue meanwhile.
+	p := &b.piece
+	defer p.release()
+	for _, c := range list {
 		from, to := b.unwritten(c, below)
-		if _, err := b.writeChunk(c, from, to); err != nil {
-			return err
+		for from < to {
+			if !p.continuesAt(from) {
+				if err := b.writePiece(&written); err != nil {
+					return p.from, written, err
+				}
+			}
+			from = p.add(c, from, to)
 		}
 	}
-	return nil
+	if err := b.writePiece(&written); err != nil {
+		return p.from, written, err
+	}
+	return below, written, nil
 }
 
 // unwritten returns the positions [from, to) of a chunk that lie below a position and are not in the file. The range
@@ -95,23 +111,20 @@ func (b *Buffer) unwritten(c *Chunk, below int64) (from, to int64) {
 	return max(from, min(b.syncedEnd, to)), to
 }
 
-// writeChunk writes the positions [from, to) of a chunk, and returns how far it got. The caller holds writeMu.
-func (b *Buffer) writeChunk(c *Chunk, from, to int64) (int64, error) {
-	if from == to || !c.pin() {
-		return from, nil
-	}
-	defer c.unpin()
-	for from < to {
-		end := min(to, from-from%pieceBytes+pieceBytes)
-		if _, err := b.file.WriteAt(c.mem[from-c.start:end-c.start], from); err != nil {
-			if err = fmt.Errorf("write back %d bytes at %d: %w", end-from, from, err); !isShortage(err) {
-				b.failed = err
-			}
-			return from, err
+// writePiece writes the piece that was gathered, if there is one, and adds its size to *written. The caller holds
+// writeMu.
+func (b *Buffer) writePiece(written *int64) error {
+	p := &b.piece
+	if err := p.writeTo(b.file); err != nil {
+		err = fmt.Errorf("write back %d bytes at %d: %w", p.size, p.from, err)
+		if !isShortage(err) {
+			b.failed = err
 		}
-		from = end
+		return err
 	}
-	return from, nil
+	*written += p.size
+	p.release()
+	return nil
 }
 
 // isShortage reports whether a write has failed for lack of space or of a descriptor.

@@ -26,37 +26,40 @@ func fill(t testing.TB, buffer *Buffer, s Source, total, size int) []byte {
 	return all
 }
 
-// TestWriteBack_Pieces checks the size and alignment of the writes that reach the file.
+// TestWriteBack_Pieces checks that each write is one aligned piece, whatever the size of the chunks.
 func TestWriteBack_Pieces(t *testing.T) {
-	var writes []faultfs.Op
-	fsys := faultfs.New(vfs.NewMem(), faultfs.Plan{Hook: func(op faultfs.Op) error {
-		if op.Kind == faultfs.Write {
-			writes = append(writes, op)
-		}
-		return nil
-	}})
-	buffer := New(openFile(t, fsys, "segment"), identity(1))
-	all := fill(t, buffer, NewPool(8<<20), 3<<20, 1000)
+	slots := openSlots(t, vfs.NewMem(), SlotsOptions{Bytes: 4 << 20, SlotBytes: 128 << 10})
+	for name, source := range map[string]Source{"pool": NewPool(8 << 20), "slots": slots} {
+		t.Run(name, func(t *testing.T) {
+			var writes []faultfs.Op
+			fsys := faultfs.New(vfs.NewMem(), faultfs.Plan{Hook: func(op faultfs.Op) error {
+				if op.Kind == faultfs.Write {
+					writes = append(writes, op)
+				}
+				return nil
+			}})
+			buffer := New(openFile(t, fsys, "segment"), identity(1))
+			all := fill(t, buffer, source, 3<<20, 1000)
 
-	n, err := buffer.WriteBack(math.MaxInt64)
-	must(t, err)
-	if n != int64(len(all)) {
-		t.Errorf("%d of %d bytes written", n, len(all))
-	}
-	aligned := 0
-	for _, op := range writes {
-		if op.Size > pieceBytes {
-			t.Errorf("a write of %d bytes", op.Size)
-		}
-		if (op.Pos+op.Size)%pieceBytes == 0 {
-			aligned++
-		}
-	}
-	if aligned < 11 {
-		t.Errorf("%d of %d writes end at a multiple of %d", aligned, len(writes), pieceBytes)
-	}
-	if n, err := buffer.WriteBack(math.MaxInt64); n != 0 || err != nil {
-		t.Errorf("a WriteBack with nothing due wrote %d bytes: %v", n, err)
+			n, err := buffer.WriteBack(math.MaxInt64)
+			must(t, err)
+			if n != int64(len(all)) {
+				t.Errorf("%d of %d bytes written", n, len(all))
+			}
+			for i, op := range writes {
+				pos := int64(i) * PieceBytes
+				if size := min(PieceBytes, n-pos); op.Pos != pos || op.Size != size {
+					t.Fatalf("write %d has %d bytes at %d, want %d at %d", i, op.Size, op.Pos, size, pos)
+				}
+			}
+			got, err := vfs.ReadFile(fsys, "segment", 1<<30)
+			if err != nil || !bytes.Equal(got, all) {
+				t.Errorf("the file has other bytes: %v", err)
+			}
+			if n, err := buffer.WriteBack(math.MaxInt64); n != 0 || err != nil {
+				t.Errorf("a WriteBack with nothing due wrote %d bytes: %v", n, err)
+			}
+		})
 	}
 }
 
@@ -110,7 +113,8 @@ func TestWriteBack_FullDevice(t *testing.T) {
 		mem := vfs.NewMem()
 		fsys := faultfs.New(mem, faultfs.Plan{})
 		buffer := New(openFile(t, fsys, "segment"), identity(1))
-		all := fill(t, buffer, NewPool(4<<20), 1<<20, 1234)
+		pool := NewPool(4 << 20)
+		all := fill(t, buffer, pool, 1<<20, 1234)
 		fsys.SetPlan(faultfs.Plan{Faults: []faultfs.Fault{{
 			Kinds: []faultfs.Kind{faultfs.Write}, N: 1, Effect: effect, Err: syscall.ENOSPC}}})
 		if _, err := buffer.WriteBack(math.MaxInt64); !errors.Is(err, syscall.ENOSPC) || buffer.Drop() {
@@ -122,6 +126,9 @@ func TestWriteBack_FullDevice(t *testing.T) {
 		must(t, err)
 		if !buffer.Drop() || !bytes.Equal(got, all) {
 			t.Errorf("with room %d bytes are in the file, want %d", len(got), len(all))
+		}
+		if lost := pool.Stats().InUse; lost != 0 {
+			t.Errorf("%d bytes are still pinned", lost)
 		}
 	}
 }
