@@ -79,30 +79,35 @@ func (r *Records) Next() bool {
 		r.fail(reason, ErrInvalidRecord)
 		return false
 	}
-	r.fill(&l)
+	// This runs for every record that is read, so it stores each field once and makes no further call.
+	b, e := r.b, &r.record
+	e.OffsetDelta = l.offsetDelta
+	e.Offset = r.baseOffset + int64(l.offsetDelta)
+	e.TimestampDelta = l.timestampDelta
+	e.Timestamp = r.timestampOf(l.timestampDelta)
+	e.Size = l.end - r.pos
+	e.Key = nullable(b, l.keyStart, l.keyEnd)
+	e.Value = nullable(b, l.valueStart, l.valueEnd)
+	e.Headers = Headers{n: l.headers, b: b[l.headersStart:l.end]}
 	r.pos = l.end
 	r.index++
 	return true
 }
 
-func (r *Records) fill(l *layout) {
-	e := &r.record
-	e.OffsetDelta = l.offsetDelta
-	e.Offset = r.baseOffset + int64(l.offsetDelta)
-	e.TimestampDelta = l.timestampDelta
-	e.Timestamp = r.baseTimestamp + l.timestampDelta
+// timestampOf returns the timestamp of a record with a delta.
+func (r *Records) timestampOf(delta int64) int64 {
 	if r.appendTime {
-		e.Timestamp = r.maxTimestamp
+		return r.maxTimestamp
 	}
-	e.Size = l.end - r.pos
-	e.Key, e.Value = nil, nil
-	if l.keyStart >= 0 {
-		e.Key = r.b[l.keyStart:l.keyEnd:l.keyEnd]
+	return r.baseTimestamp + delta
+}
+
+// nullable returns the bytes of b from start to end, or nil if start is negative.
+func nullable(b []byte, start, end int) []byte {
+	if start < 0 {
+		return nil
 	}
-	if l.valueStart >= 0 {
-		e.Value = r.b[l.valueStart:l.valueEnd:l.valueEnd]
-	}
-	e.Headers = Headers{n: l.headers, b: r.b[l.headersStart:l.end]}
+	return b[start:end:end]
 }
 
 // Record returns the current record. The struct is valid until the next call of Next; the

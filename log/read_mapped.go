@@ -50,7 +50,7 @@ func (p *inPlace) check() error {
 
 // Intact returns ErrFault if the bytes of f have changed. Call it in a function of f.View.
 func (held) Intact(f *Fetched) error {
-	if !f.isOpen() {
+	if f == nil || f.fetchState == nil { // Calling isOpen would keep Intact from being inlined into Scan.
 		return nil
 	}
 	return f.check()
