@@ -174,7 +174,7 @@ func (p *process) prepare(ctx context.Context, w *work) error {
 }
 
 func (p *process) round(ctx context.Context, w *work, s *settings) (answer, error) {
-	if w.First && p.peer.name == oursName {
+	if w.Fresh || (w.First && p.peer.name == oursName) {
 		if err := p.restart(ctx, w); err != nil {
 			return answer{}, err
 		}

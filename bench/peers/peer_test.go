@@ -102,15 +102,15 @@ func TestMeasure(t *testing.T) {
 	s := &settings{rounds: 1, length: 5 * time.Millisecond}
 	r := &bench.Report{}
 	type like struct {
-		kind         kind
-		flush, first bool
+		kind                kind
+		flush, first, fresh bool
 	}
 	done := map[like]bool{}
 	for _, w := range works {
-		if done[like{w.Kind, w.Flush, w.First}] {
+		if done[like{w.Kind, w.Flush, w.First, w.Fresh}] {
 			continue
 		}
-		done[like{w.Kind, w.Flush, w.First}] = true
+		done[like{w.Kind, w.Flush, w.First, w.Fresh}] = true
 		w.Bytes = min(w.Bytes, 200<<10)
 		w.Writers = min(w.Writers, 3)
 		if err := measure(t.Context(), s, &w, t.TempDir(), r); err != nil {

@@ -32,6 +32,7 @@ type work struct {
 	Buffered bool
 	Call     bench.Call // of oncelog; the others append as always
 	First    bool       // oncelog reads in a new process in each round
+	Fresh    bool       // every log reads in a new process in each round
 	Timed    bool       // the latency of each append is measured
 
 	Records, Partitions int // of a transaction
@@ -68,6 +69,8 @@ var works = []work{
 	{Name: "read/1KiB", What: "read back 64 MiB of 1 KiB, cached", Kind: reads, Size: 1 << 10, Writers: 1, Bytes: readBytes, Goal: 1.1, Headline: true},
 	{Name: "read/16KiB", What: "read back 64 MiB of 16 KiB, cached", Kind: reads, Size: 16 << 10, Writers: 1, Bytes: readBytes, Goal: 1.5},
 	{Name: "read/first", What: "first scan in a process, 64 MiB of 16 KiB, cached", Kind: reads, First: true, Size: 16 << 10, Writers: 1, Bytes: readBytes, Goal: 0.8},
+	{Name: "fresh/1KiB", What: "all in new processes, 64 MiB of 1 KiB, cached", Kind: reads, Fresh: true, Size: 1 << 10, Writers: 1, Bytes: readBytes, Goal: 0.7},
+	{Name: "fresh/16KiB", What: "all in new processes, 64 MiB of 16 KiB, cached", Kind: reads, Fresh: true, Size: 16 << 10, Writers: 1, Bytes: readBytes, Goal: 0.7},
 	{Name: "open/killed", What: "open after kill -9, 64 MiB written", Kind: opens, Size: 16 << 10, Writers: 1, Bytes: readBytes, Goal: 1},
 	{Name: "transactions/1x1", What: "transactions of 1 record", Kind: transactions, Size: 100, Writers: 1, Records: 1, Partitions: 1, Bytes: roundBytes, Timed: true, Goal: 20, Headline: true},
 	{Name: "transactions/10x10", What: "transactions of 10 records in each of 10 partitions", Kind: transactions, Size: 100, Writers: 1, Records: 10, Partitions: 10, Bytes: roundBytes, Timed: true, Goal: 8},
@@ -113,7 +116,7 @@ func (s *settings) wants(p *peer, w *work) bool {
 	case w.Kind == transactions:
 		return p.transactions
 	case w.Kind == reads:
-		return !p.writeOnly
+		return !p.writeOnly && (p.reopens || !w.Fresh)
 	case w.Buffered:
 		return p.name == oursName || p.forgets()
 	case (w.Kind == opens || w.Bytes == sustainedBytes) && !p.reopens:
