@@ -57,6 +57,47 @@ func BenchmarkAppend(b *testing.B) {
 	}
 }
 
+// BenchmarkAppendSameBatch appends one batch again and again at DurabilityOS. The batch stays in the
+// processor's cache, as one does that a program has just built, so the stores into the write buffer matter.
+func BenchmarkAppendSameBatch(b *testing.B) {
+	const burst = 16 << 20
+	for _, size := range []int{100, 1 << 10} {
+		b.Run(fmt.Sprintf("size=%d", size), func(b *testing.B) {
+			s, err := oncelog.Open(b.TempDir(), oncelog.Options{Durability: oncelog.DurabilityOS})
+			if err != nil {
+				b.Fatal(err)
+			}
+			defer s.Close(context.Background())
+			ctx, tp := context.Background(), oncelog.TopicPartition{Topic: "t"}
+			if err := s.CreateTopic(ctx, tp.Topic, oncelog.TopicConfig{}); err != nil {
+				b.Fatal(err)
+			}
+			var w batch.Builder
+			w.Reset(nil, batch.Plain)
+			w.Add(1_700_000_000_000, nil, make([]byte, size))
+			raw, err := w.Finish()
+			if err != nil {
+				b.Fatal(err)
+			}
+			perBurst := burst / len(raw)
+			b.SetBytes(int64(size))
+			b.ReportAllocs()
+			for i := 1; b.Loop(); i++ {
+				if _, err := s.Append(ctx, tp, raw, oncelog.AppendOptions{}); err != nil {
+					b.Fatal(err)
+				}
+				if i%perBurst == 0 {
+					b.StopTimer()
+					if err := s.Sync(ctx); err != nil {
+						b.Fatal(err)
+					}
+					b.StartTimer()
+				}
+			}
+		})
+	}
+}
+
 // BenchmarkTransaction runs transactions one after the other: begin, send records to each
 // partition, commit. They are visible when the commit returns.
 func BenchmarkTransaction(b *testing.B) {

@@ -18,7 +18,7 @@ import (
 // for a sync, in a system call. So the result is the cost of the engine and the scheduler, the
 // same on every disk.
 func BenchmarkAppendWriters(b *testing.B) {
-	for _, writers := range []int{1, 16} {
+	for _, writers := range []int{1, 16, 1024} {
 		b.Run(fmt.Sprintf("writers=%d", writers), func(b *testing.B) {
 			fsys := faultfs.New(oncelog.NewMemFS(), faultfs.Plan{Hook: func(op faultfs.Op) error {
 				if op.Kind == faultfs.Sync {
