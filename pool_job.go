@@ -54,7 +54,7 @@ func (j *poolJob) ended() error {
 		return err
 	}
 	// A call that has taken its deadline from the context may notice it before the context does.
-	if deadline, _ := j.ctx.Deadline(); !time.Now().Before(deadline) {
+	if deadline, _ := j.ctx.Deadline(); time.Until(deadline) <= 0 {
 		return context.DeadlineExceeded
 	}
 	return nil

@@ -105,7 +105,7 @@ func (c *Clock) Since() int64 {
 // affect it.
 func (c *Clock) Lived() int64 {
 	if c.machine {
-		return c.now().Sub(c.began).Milliseconds()
+		return time.Since(c.began).Milliseconds() // Unlike time.Now, it reads only the monotonic clock.
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
