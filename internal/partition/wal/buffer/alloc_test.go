@@ -46,7 +46,7 @@ func TestGrow_BatchFillsSlot(t *testing.T) {
 		t.Skip("the race detector allocates")
 	}
 	const appends = 60
-	slots := openSlots(t, vfs.NewMem(), SlotsOptions{Bytes: 8 << 20, Partitions: 100})
+	slots := openSlots(t, vfs.NewMem(), SlotsOptions{Bytes: 16 << 20, Partitions: 100})
 	buffer, b := New(quiet{}, identity(1)), newBatch(0, slots.ChunkMax(), 1)
 	pos := int64(0)
 	put := func() {

@@ -34,9 +34,9 @@ func (o SlotsOptions) withDefaults() SlotsOptions {
 	return o
 }
 
-// dividedBytesMin is the least size to which slots shrink for many partitions. Smaller ones cost more processor
-// time, and would send the common batches of 64 KiB past the buffer.
-const dividedBytesMin = 128 << 10
+// dividedBytesMin is the least size to which slots shrink for many partitions. A batch cannot span slots, so smaller
+// ones would send bulk batches past the buffer.
+const dividedBytesMin = 256 << 10
 
 // slotBytes returns the size of a slot. It halves SlotBytes until there are three slots for two partitions, because
 // a busy partition holds a second slot while its full one is written back.

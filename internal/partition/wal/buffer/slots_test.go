@@ -265,10 +265,9 @@ func TestOpenSlots_Partitions(t *testing.T) {
 	}{
 		{SlotsOptions{Partitions: 42}, 63, quarter},
 		{SlotsOptions{Partitions: 43}, 127, quarter},
-		{SlotsOptions{Partitions: 170}, 255, 256<<10 - overhead},
-		{SlotsOptions{Partitions: 171}, 511, 128<<10 - overhead},
-		{SlotsOptions{Partitions: 100_000}, 511, 128<<10 - overhead},
-		{SlotsOptions{Partitions: 25, Bytes: 8 << 20, SlotBytes: 404 << 10}, 40, 102_396},
+		{SlotsOptions{Partitions: 86}, 255, 256<<10 - overhead},
+		{SlotsOptions{Partitions: 100_000}, 255, 256<<10 - overhead},
+		{SlotsOptions{Partitions: 15, Bytes: 8 << 20, SlotBytes: 604 << 10}, 27, 153_596},
 		{SlotsOptions{Partitions: 100, Bytes: 1 << 20, SlotBytes: 64 << 10}, 15, 15_356},
 	} {
 		fsys := vfs.NewMem()
