@@ -136,7 +136,7 @@ func needsSpace(op faultfs.Op) bool {
 	return true
 }
 
-// The disk is full at each operation in turn: for that one only, or until all changes of the file have been tried.
+// The disk is full at each operation, one per run: for that one only, or until all changes of the file have been tried.
 func TestLog_FullDiskAtEachOperation(t *testing.T) {
 	for _, effect := range []faultfs.Effect{faultfs.Fail, faultfs.Short, faultfs.Lose} {
 		for _, lasts := range []bool{false, true} {

@@ -52,7 +52,7 @@ func mayNeedSpace(op faultfs.Op) bool {
 	return creates(op)
 }
 
-// atEachOperation runs a story for a disk that becomes full at each operation in turn, or at a sample of them.
+// atEachOperation runs a story once for each operation at which the disk can become full, or for a sample of them.
 func atEachOperation(t *testing.T, stride int, matches func(string) bool, story func(*world, *fullDisk)) {
 	for n := 0; ; n += sample.Size(1, stride) {
 		d := &fullDisk{left: n, matches: matches}
