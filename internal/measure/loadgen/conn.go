@@ -25,6 +25,8 @@ import (
 type Conn struct {
 	// Tally counts the requests of Produce and Consume, with the bytes of their batches. It may be nil.
 	Tally *Tally
+	// Rack is the rack that Consume names. A follower serves only the consumers of its own rack.
+	Rack string
 
 	conn    net.Conn
 	in      *bufio.Reader
@@ -216,6 +218,7 @@ func (c *Conn) Consume(topic string, ends []int64) (size int64, err error) {
 	request := kmsg.NewPtrFetchRequest()
 	request.Version, request.MaxBytes, request.MinBytes, request.MaxWaitMillis = FetchVersion, 50<<20, 1, 500
 	request.Topics = []kmsg.FetchRequestTopic{{Topic: topic}}
+	request.Rack = c.Rack
 	progressed := time.Now()
 	for next := make([]int64, len(ends)); ; {
 		asked := request.Topics[0].Partitions[:0]
