@@ -96,7 +96,7 @@ BUG_TESTS = ./internal/cluster/raftlog ./internal/partition/wal/buffer ./interna
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 .DEFAULT_GOAL := help
-.PHONY: memory docs portable lint-deploy release profile help run cluster cluster-chaos cluster-resume cluster-upgrade clients chaos test test-full bugs test-bugs test-readme test-peers test-sql kill-sql tier test-arm64 race fuzz sim liveness stress stress-fallbacks kill power-loss kernels interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka bench-tier bench-model model-programs bench-programs bench-publish bench-tables cover clean
+.PHONY: memory docs portable lint-deploy release profile help run cluster cluster-chaos cluster-resume cluster-upgrade clients chaos test test-full bugs test-bugs test-readme test-peers test-sql kill-sql tier test-arm64 race fuzz sim liveness stress stress-fallbacks kill power-loss kernels interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka bench-cluster bench-tier bench-model model-programs bench-programs bench-publish bench-tables cover clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { line = sprintf("  make %-16s", $$1); n = split($$2, words, " "); \
@@ -274,6 +274,10 @@ bench-peers: ## the same work with oncelog and the logs that a Go program could 
 bench-kafka: ## oncelog serve beside Apache Kafka and kfake, with the same client: DIR=dir KAFKA_VERSION=4.1.2 HTML=page SAVE=file WITH=file CLUSTER=1
 	@cd bench/peers && KAFKA_VERSION=$(firstword $(KAFKA_VERSION)) $(GO) run ./brokers -dir $(abspath $(DIR)) \
 		-html '$(abspath $(HTML))' -save '$(abspath $(SAVE))' -with '$(abspath $(WITH))' $(if $(CLUSTER),-cluster)
+
+bench-cluster: ## three nodes behind limited links and disks, as a share of their bound; needs Linux and root
+	$(GO) build -o bin/ ./cmd/oncelog ./internal/test/clusterbench
+	@bin/clusterbench -oncelog bin/oncelog -dir bin
 
 bench-tier: ## tiered storage beside the bare S3 client, with a SeaweedFS on loopback: DIR=dir
 	@weed=$$(scripts/tools.sh --path weed) && WEED=$$weed $(GO) run ./internal/test/tierbench -dir '$(DIR)'

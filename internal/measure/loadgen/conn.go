@@ -215,12 +215,17 @@ func (c *Conn) Repeat(p *Production, until time.Time) (done int, err error) {
 // Consume fetches the partitions of a topic from offset 0 to their ends, with the limits that
 // Kafka's consumer has by default. It returns the bytes of the batches.
 func (c *Conn) Consume(topic string, ends []int64) (size int64, err error) {
+	return c.ConsumeFrom(topic, make([]int64, len(ends)), ends)
+}
+
+// ConsumeFrom is Consume from the offsets in next. It advances them, so that a call after an error continues.
+func (c *Conn) ConsumeFrom(topic string, next, ends []int64) (size int64, err error) {
 	request := kmsg.NewPtrFetchRequest()
 	request.Version, request.MaxBytes, request.MinBytes, request.MaxWaitMillis = FetchVersion, 50<<20, 1, 500
 	request.Topics = []kmsg.FetchRequestTopic{{Topic: topic}}
 	request.Rack = c.Rack
 	progressed := time.Now()
-	for next := make([]int64, len(ends)); ; {
+	for {
 		asked := request.Topics[0].Partitions[:0]
 		for i, offset := range next {
 			if offset < ends[i] {

@@ -2,7 +2,8 @@
 // runs it. It needs Linux and root, and the programs of iproute2, util-linux and e2fsprogs.
 //
 // The defaults are a hundredth of servers with links of 10 or 25 Gbit/s and a disk of 2 GB/s, so the benchmark needs
-// little processor time. It cannot show the limits of processors or of real drives.
+// less than one core. Other work on the machine still lowers its results. It cannot show the limits of processors or
+// of real drives.
 //
 // The leader sends each byte to two followers, and each node writes each byte twice. The bound is therefore half of
 // the link's rate or half of the disk's rate, whichever is less. It leaves nothing for the headers of TCP and TLS.

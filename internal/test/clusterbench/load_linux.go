@@ -2,10 +2,13 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/oncelog/oncelog/batch"
@@ -56,11 +59,13 @@ func (l load) run(ctx context.Context, disks []*disk, h hardware) (float64, erro
 	if err := l.move(ctx, leader, records, each); err != nil {
 		return 0, err
 	}
+	consumed := time.Since(began)
 	after, err := awaitIdle(ctx, disks)
 	if err != nil {
 		return 0, err
 	}
 	seconds := after.ended.Sub(began).Seconds()
+	fmt.Fprintf(os.Stderr, "The consumers had all records after %.1f s, and the disks after %.1f s.\n", consumed.Seconds(), seconds)
 	for i := range disks {
 		rate := float64(after.bytes[i]-before.bytes[i]) / seconds
 		if rate > excessMax*float64(h.diskBytes) {
@@ -118,11 +123,22 @@ func (l load) move(ctx context.Context, leader string, records batch.Batch, each
 			})
 		}
 		return withConn(ctx, followers[i-l.partitions], func(c *loadgen.Conn, _ time.Time) error {
-			c.Rack = rack
-			_, err := c.Consume(topic, ends)
-			return err
+			return consume(c, ends)
 		})
 	})
+}
+
+// consume reads the topic from a follower. On a full link, a follower can lag so far that it loses its lease. It then
+// refuses consumers until it has caught up.
+func consume(c *loadgen.Conn, ends []int64) error {
+	c.Rack = rack
+	next := make([]int64, len(ends))
+	for {
+		if _, err := c.ConsumeFrom(topic, next, ends); !errors.Is(err, kerr.NotLeaderForPartition) {
+			return err
+		}
+		time.Sleep(pollInterval)
+	}
 }
 
 // withConn calls use with a connection to a node, and with the deadline of ctx.
