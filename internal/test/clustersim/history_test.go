@@ -30,7 +30,7 @@ type counts struct {
 	Promotions, Copies, DroppedReplicas, Damage                   int
 	ZeroedEnds, SkewedClocks, HangingDisks, CredentialChanges     int
 	Overlapping, Prepared, Zombies, Restores, FailedSyncs         int
-	Survivors, Rollbacks                                          int
+	Survivors, Rollbacks, Bursts                                  int
 }
 
 func (c *counts) count(e node.Event) {
@@ -67,11 +67,13 @@ func TestHistories(t *testing.T) {
 }
 
 func TestHistories_SeedReproduces(t *testing.T) {
-	first, _ := simulate(t, 5, runHistory)
-	second, _ := simulate(t, 5, runHistory)
-	for i, line := range first.trace {
-		if i >= len(second.trace) || second.trace[i] != line {
-			t.Fatalf("line %d differs:\n%s\n%s", i, line, second.trace[min(i, len(second.trace)-1)])
+	for _, seed := range []uint64{5, 19} { // The second one cuts its bursts into several entries.
+		first, _ := simulate(t, seed, runHistory)
+		second, _ := simulate(t, seed, runHistory)
+		for i, line := range first.trace {
+			if i >= len(second.trace) || second.trace[i] != line {
+				t.Fatalf("seed %d, line %d differs:\n%s\n%s", seed, i, line, second.trace[min(i, len(second.trace)-1)])
+			}
 		}
 	}
 }
@@ -100,6 +102,7 @@ func runHistory(w *world) {
 	if limit := pick(w, []time.Duration{0, 3 * time.Millisecond, 20 * time.Millisecond}); limit > 0 {
 		w.slowDownDisks(limit)
 	}
+	w.cutBytes = rig.CutBytes(w.seed)
 	if w.seed%tieredOneIn == 0 {
 		w.addBucket()
 		w.storage.stormy = true
@@ -155,6 +158,10 @@ func (h *history) startClients() {
 	m := h.model
 	writer, keyed, transactor := m.newProducer("writer"), m.newProducer("keyed"), m.newTransactor("transactor")
 	h.repeat(400*time.Millisecond, func() {
+		if h.cutBytes > 0 && h.chance(0.2) {
+			writer.writeBurst(func() int { return h.rng.IntN(5000) })
+			return
+		}
 		size := h.rng.IntN(5000)
 		if h.chance(0.01) {
 			size *= 100 // up to the size of a segment

@@ -55,6 +55,7 @@ type world struct {
 	survivors     []*survivor
 
 	overlaps       bool                       // nodes overlap their entries and flushes, however fast the disks are
+	cutBytes       int64                      // the size from which entries count as bulk; 0: the real one
 	beforeLogFlush func(*process, faultfs.Op) // may suspend the task that writes or syncs a Raft log; may be nil
 }
 
@@ -231,12 +232,13 @@ func (w *world) tryBoot(m *machine) (*process, error) {
 	w.note("start node %d", m.number)
 	p := &process{machine: m, w: w, greeting: map[string]bool{}}
 	m.files.SetSlow(w.overlaps)
+	m.files.SetCut(w.cutBytes)
 	p.disk = rig.NewDisk(m.files, w.rng, p.wallTime)
 	p.disk.Before = p.beforeOperation
 	p.disk.Died = func(faultfs.Op) { p.died() }
 	// An opaque wrapper would hide the free space, which many stories expect the nodes to know.
 	wrapping := min(rig.WrappingOf(w.seed), rig.Embedded)
-	if w.overlaps { // Any wrapper hides that the disk is to count as slow.
+	if w.overlaps || w.cutBytes > 0 { // Any wrapper hides these settings of the disk.
 		wrapping = rig.Unwrapped
 	}
 	o := node.Options{Node: m.number, Peers: m.peers, Transport: p, Scheduler: p, Store: w.storeOptions(wrapping.Wrap(p.disk.FS)),

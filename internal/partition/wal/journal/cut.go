@@ -25,24 +25,29 @@ var cutBytesForced atomic.Int64
 // runs that are full at n bytes. 0 restores the default. It is for tests.
 func ForceCutBytes(n int64) { cutBytesForced.Store(n) }
 
-// followCores sets manyCores and cutBytes. Writes through the page cache exclude each other, so only tests cut a
-// backlog without direct writes.
+// followCores sets manyCores and cutBytes. Writes through the page cache exclude each other, so only tests cut the
+// backlog of a file without direct writes.
 func (j *Journal) followCores() {
 	forced := cmp.Or(vfs.SimulatedCutBytes(j.o.FS), cutBytesForced.Load())
 	j.manyCores = forced > 0 || j.o.Cores >= manyCoresMin && !j.o.Manual
 	switch {
-	case !j.manyCores || !j.HasFile() || !vfs.SyncErrorsReachAll:
+	case !j.HasFile():
+		j.cutBytes = cmp.Or(forced, min(commitFullBytes, j.runMax/commitFullRuns))
+	case !j.manyCores || !vfs.SyncErrorsReachAll:
 	case forced > 0:
 		j.cutBytes = forced
 	case j.writer.direct != nil:
 		j.cutBytes = cutBytesDefault
 	}
-	j.queue.setLimits(j.batchMax, j.cutBytes)
+	j.queue.setLimits(j.batchMax, j.cutBytes, j.HasFile())
 }
 
 // cuts reports whether the flusher cuts a backlog now. A slow disk gains more from large runs, and the filler and
-// a repeated write need the file for themselves.
+// a repeated write need the file for themselves. A journal without a file always cuts; see commitFullBytes.
 func (j *Journal) cuts() bool {
+	if !j.HasFile() {
+		return true
+	}
 	return j.cutBytes > 0 && !j.flights.gate.IsSlow() && j.filler == nil && !j.flights.repeats
 }
 
@@ -82,10 +87,14 @@ const (
 // admission returns which run may start now. The caller holds flushMu.
 func (j *Journal) admission() admission {
 	flying := len(j.flights.list)
+	fullRunsMax := overlap.DepthMax
+	if !j.HasFile() {
+		fullRunsMax = commitDepth
+	}
 	switch {
 	case flying < j.flights.gate.Depth():
 		return admitsAny
-	case flying >= overlap.DepthMax || !j.cuts():
+	case flying >= fullRunsMax || !j.cuts():
 		return admitsNone
 	case j.hasBacklog():
 		return admitsAny

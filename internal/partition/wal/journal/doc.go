@@ -54,7 +54,7 @@
 // flight when it was encoded. A missing run is damage if a later header proves it, and otherwise
 // ends the journal. A journal that falls idle writes an empty run, which proves all others.
 //
-// In a cluster there is no file: Options.Commit hands each run to the quorum.
+// In a cluster there is no file: Options.Commit hands each run to the quorum, and full runs overlap.
 //
 // # Flushing
 //

@@ -72,7 +72,7 @@ func (j *Journal) isBusy() bool {
 	if !j.admits(j.admission()) {
 		return true
 	}
-	if j.cuts() {
+	if j.cuts() && !f.gate.IsSlow() {
 		return false
 	}
 	gap := f.gate.Gap(n)

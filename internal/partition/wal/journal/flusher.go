@@ -384,7 +384,7 @@ func (j *Journal) removeLocked(keep func(*entry) bool) {
 	j.queue.entries = filter(j.queue.entries, keep)
 	j.queue.bytes = 0
 	for i := range j.queue.entries {
-		j.queue.bytes += j.queue.entries[i].frame.dataBytes()
+		j.queue.bytes += j.queue.bytesOf(&j.queue.entries[i].frame)
 	}
 	j.queue.noteSizeLocked()
 	j.queue.advanceLocked(nil, j.pending)

@@ -27,6 +27,8 @@ type queue struct {
 	// Set by setLimits.
 	mergedMax int64 // bytes up to which entries are merged
 	fullBytes int64 // of a full run; see Journal.cutBytes
+	dueBytes  int64 // from which a flush is wanted
+	hasFile   bool  // otherwise a run carries the large batches too
 
 	mu      sync.Mutex // a leaf; guards all below
 	entries []entry    // not yet taken by the flusher
@@ -52,11 +54,24 @@ type queue struct {
 
 // setLimits prepares the queue for a journal whose runs are full at cutBytes, unless that is 0. A run ends between
 // two entries, so a backlog can be cut only if its entries are small enough.
-func (q *queue) setLimits(batchMax, cutBytes int64) {
+func (q *queue) setLimits(batchMax, cutBytes int64, hasFile bool) {
 	q.mergedMax, q.fullBytes = batchMax, math.MaxInt64
 	if cutBytes > 0 {
 		q.mergedMax, q.fullBytes = min(batchMax, cutBytes/2), cutBytes
 	}
+	q.hasFile = hasFile
+	q.dueBytes = FlushBytes
+	if !hasFile { // A full run would otherwise wait for the commit of an earlier request of its connection.
+		q.dueBytes = cutBytes
+	}
+}
+
+// bytesOf returns the bytes of data that a frame adds to its run.
+func (q *queue) bytesOf(f *Frame) int64 {
+	if q.hasFile {
+		return f.dataBytes()
+	}
+	return f.Length
 }
 
 // noteSizeLocked updates hasFullRun after the entries have changed.
@@ -73,7 +88,7 @@ type putResult uint8
 const (
 	putQuiet putResult = iota
 	putFirst           // the queue was empty: start the delay
-	putDue             // FlushBytes are queued: wake the goroutine
+	putDue             // dueBytes are queued: wake the goroutine
 )
 
 // put queues a frame and returns the ticket of its entry.
@@ -89,7 +104,7 @@ func (q *queue) put(h *Handle, f *Frame, data []byte) (putResult, int64) {
 	}
 	n := len(q.entries)
 	before := q.bytes
-	q.bytes += f.dataBytes()
+	q.bytes += q.bytesOf(f)
 	if n == 0 || !q.entries[n-1].merge(h, f, data, q.mergedMax) {
 		q.last++
 		q.entries = append(q.entries, entry{})
@@ -100,7 +115,7 @@ func (q *queue) put(h *Handle, f *Frame, data []byte) (putResult, int64) {
 	q.noteSizeLocked()
 	s := putQuiet
 	switch {
-	case before < FlushBytes && q.bytes >= FlushBytes:
+	case before < q.dueBytes && q.bytes >= q.dueBytes:
 		q.wanted = q.last
 		s = putDue
 	case n == 0:

@@ -34,23 +34,47 @@ func (r Run) Read(i int, b []byte) error {
 // HasFile reports whether the journal writes its runs itself; see Options.Commit.
 func (j *Journal) HasFile() bool { return j.o.Commit == nil }
 
-// commitOne is flushOne for a journal without a file, after collect. The bytes of large batches
-// count, so a run is within the limit or has a single frame.
-func (j *Journal) commitOne() bool {
-	n, size := 0, int64(0)
-	for ; n < len(j.pending); n++ {
-		more := frameHeaderBytes + j.pending[n].frame.Length
-		if n > 0 && (size+more > j.runMax || j.splits()) {
-			break
+// A commit passes the leader's link, the followers' disks and the way back. With one bulk run at a time, each of them
+// would idle while the others work. Full runs therefore overlap however fast small commits are, and on any number
+// of cores. docs/internals/decisions/raft-log.md has the reasons for the sizes.
+const (
+	// commitFullBytes is the size from which a run may start beside others.
+	commitFullBytes = 512 << 10
+	// commitFullRuns is the size of the largest run, in full runs.
+	commitFullRuns = 4
+	// commitDepth is the number of full runs that may be in flight, unless the gate allows more.
+	commitDepth = 4
+)
+
+// nextCommit is nextRun for a journal without a file. The bytes of large batches count, so a run is within the limit
+// or has a single frame.
+func (j *Journal) nextCommit() ([]entry, int64) {
+	left := j.pending[j.used:]
+	limit := min(j.runMax, commitFullRuns*j.cutBytes)
+	if j.splits() {
+		limit = 0
+	}
+	size := int64(0)
+	for i := range left {
+		more := frameHeaderBytes + left[i].frame.Length
+		if i > 0 && size+more > limit {
+			return left[:i], size
 		}
 		size += more
 	}
-	if n == 0 {
+	return left, size
+}
+
+// commitOne is flushRun for a journal without a file, after refill.
+func (j *Journal) commitOne() bool {
+	run, size := j.nextCommit()
+	if len(run) == 0 {
 		return false
 	}
-	run, began, behind := j.pending[:n], time.Now(), len(j.flights.list)
+	isBulk := size >= j.cutBytes || j.used+len(run) < len(j.pending)
+	began, behind := time.Now(), len(j.flights.list)
 	wait := j.o.Commit(Run{run})
-	if behind > 0 || wait != nil && j.overlaps() {
+	if behind > 0 || (wait != nil && (j.overlaps() || isBulk)) {
 		f := j.nextFlight()
 		f.header, f.wait = runHeader{size: size, behind: uint32(behind)}, wait
 		j.launch(f, run, began)
