@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"os"
+	"path"
 	"strings"
 	"syscall"
 	"testing"
@@ -37,6 +38,7 @@ func (p *process) loseWriteBack(part string, keep float64, timeout time.Duration
 		cached, err := vfs.ReadFile(p.disk.Mem, op.Name, 1<<30)
 		w.must(err)
 		lost, p.mayStop, p.syncFailed = &loss{op.Name, bytes.TrimRight(cached, "\x00")}, true, true
+		p.unsynced = append(p.unsynced, path.Base(path.Dir(op.Name)))
 		return f.Close()
 	}
 	w.within(timeout, func() bool { return lost != nil || p.dead })

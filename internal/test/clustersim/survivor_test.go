@@ -36,6 +36,9 @@ type survivor struct {
 	// excused is set if the node had no whole state to return to, so that the detach may report a loss instead.
 	excused  bool
 	readOnly bool // its disk cannot be written, so it needs a backup
+	// unsynced has the partitions whose write-back has failed. The node may have recorded that I/O error as damage,
+	// but they must still have their records.
+	unsynced []string
 }
 
 // readOnlyNode is a file system in which the directory "node" cannot be locked, as on a read-only mount.
@@ -55,6 +58,7 @@ const survivorsMax = 4
 func (w *world) survive(m *machine) *survivor {
 	s := &survivor{name: fmt.Sprintf("node %d at %.4f", m.number, w.now.Sub(epoch).Seconds()), files: m.files.KillClone(), shown: maps.Clone(m.shown)}
 	s.excused = m.tampered || m.rotten || m.wasFull || len(m.shown) == 0
+	s.unsynced = slices.Clone(m.unsynced)
 	if w.chance(0.5) {
 		s.files = m.files.CrashClone(vfs.CrashOptions{Rand: w.rng, KeepUnsynced: w.rng.Float64(), Tear: true})
 	}
@@ -145,6 +149,7 @@ func (w *world) rescue(s *survivor) (whole bool) {
 			found.RolledBack = found.RolledBack || first.RolledBack
 		}
 	}
+	found.Damaged = slices.DeleteFunc(found.Damaged, func(tp oncelog.TopicPartition) bool { return slices.Contains(s.unsynced, tp.String()) })
 	lacks := errors.Is(err, node.ErrRefused) || errors.Is(err, oncelog.ErrManifest) || found.Lost != nil || len(found.Torn) > 0 || len(found.Damaged) > 0
 	if s.excused && (lacks || (err != nil && len(s.shown) == 0)) {
 		return false

@@ -68,6 +68,7 @@ type machine struct {
 	process  *process      // nil: none is running
 	rotten   bool          // a bit of a segment was flipped, and may not be healed yet
 	tampered bool          // a fault has changed a file behind the back of the node
+	unsynced []string      // the directories of the files whose write-back has failed
 	mayStop  bool          // the test expects the node to stop by itself
 	skew     time.Duration // of its clock
 	events   []node.Event
