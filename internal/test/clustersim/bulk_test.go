@@ -9,14 +9,16 @@ import (
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
 )
 
-// burstBatches is the number of batches that a client has in flight for a partition, all of which it can repeat.
+// burstBatches is the number of batches that a client has in flight for a partition.
 const burstBatches = 5
 
 // nextBurst returns as many appends to some partitions as can be in flight.
 func (p *producer) nextBurst(partitions []oncelog.TopicPartition, size func() int) (burst []request) {
 	for range burstBatches {
 		for _, tp := range partitions {
-			burst = append(burst, p.next(tp, "", size()))
+			r := p.next(tp, "", size())
+			r.offered = &oncelog.Appended{BaseOffset: -1}
+			burst = append(burst, r)
 		}
 	}
 	return burst
@@ -27,9 +29,11 @@ func offer(leader *process, burst []request) {
 	_ = leader.use(leader.node.Role(), 2*time.Second, func(s *oncelog.Store) error {
 		for i, r := range burst {
 			r.options.NoWait = i < len(burst)-1
-			if _, err := r.send(s); err != nil {
+			a, err := r.send(s)
+			if err != nil {
 				return err
 			}
+			*r.offered = a
 		}
 		return nil
 	})

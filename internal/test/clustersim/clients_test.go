@@ -158,10 +158,16 @@ type request struct {
 	batch   batch.Batch
 	options oncelog.AppendOptions
 	entry   entry
+	offered *oncelog.Appended // of a burst: what offer has got, or the offset -1
 }
 
 func (r request) send(s *oncelog.Store) (oncelog.Appended, error) {
-	return s.Append(ctx, r.tp, r.batch, r.options)
+	a, err := s.Append(ctx, r.tp, r.batch, r.options)
+	// A snapshot remembers only a producer's last batch, so a leader may not know the offset of an earlier one.
+	if errors.Is(err, oncelog.ErrDuplicate) && r.offered != nil && r.offered.BaseOffset >= 0 {
+		return *r.offered, nil
+	}
+	return a, err
 }
 
 // next returns the next append to a partition. With a negative size it is a tombstone.
