@@ -29,7 +29,7 @@ func (l *Log) admitOwn(r *request) error {
 }
 
 // isBacklogged reports whether an append that was not to wait must wait for its commit all the same.
-// Large batches take no write buffer, so nothing else keeps them from outrunning the quorum.
+// Large batches never wait for the write buffer, so nothing else keeps them from outrunning the quorum.
 func (l *Log) isBacklogged(size int) bool {
 	return size > wal.LargeBytes && l.o.role != nil && l.o.role.Backlog(size)
 }

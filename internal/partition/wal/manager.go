@@ -175,7 +175,9 @@ func (m *Manager) Writer(fsync bool) *Writer {
 func (m *Manager) bufferedBytesMax() int {
 	const largeChunksMin = 16 // With fewer, a few large batches would make all other appends wait for memory.
 	size := min(int(m.journal.BatchMax()), m.pool.ChunkMax())
-	if !m.journal.WritesOnce() || m.o.MemoryBytes < largeChunksMin*buffer.ChunkBytesMax {
+	// A cluster writes a batch twice wherever it goes, so the buffer costs it no write.
+	addsWrite := m.journal.HasFile() && !m.journal.WritesOnce()
+	if addsWrite || m.o.MemoryBytes < largeChunksMin*buffer.ChunkBytesMax {
 		return min(size, LargeBytes)
 	}
 	return size

@@ -66,10 +66,12 @@ func (w *Writer) Reserve(b *Buffer, pos, offset int64, size int) (at Target, noM
 		return TargetBuffer, false
 	case w.journal == nil:
 		return TargetSegment, true
-	case size > LargeBytes: // Smaller appends could overtake it for ever.
+	case size <= LargeBytes: // A larger append must not wait, because smaller ones could overtake it for ever.
+		return TargetBuffer, true
+	case w.journal.HasFile():
 		return TargetSynced, true
 	}
-	return TargetBuffer, true
+	return TargetSegment, true
 }
 
 // Sizes of the pieces in which a write buffer is written back.
