@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"path"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -21,6 +22,7 @@ import (
 	"github.com/oncelog/oncelog/internal/cluster/replica"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/test/rig"
+	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -165,6 +167,11 @@ func (w *world) rescue(s *survivor) (whole bool) {
 		o.Tier.Bucket = s.bucket.Clone()
 	}
 	store, err := oncelog.Open(dir, o)
+	// A store from before the cluster had its identity in the bucket cannot know that the bucket is its own.
+	predatesBucket := errors.Is(err, oncelog.ErrTierOwner) && !w.hasTierIdentity(s)
+	if predatesBucket {
+		store, err = oncelog.Open(dir, options(s.files.KillClone()))
+	}
 	if err == nil {
 		err = errors.Join(w.checkRescued(s, store), store.Close(ctx))
 	}
@@ -174,7 +181,14 @@ func (w *world) rescue(s *survivor) (whole bool) {
 	if err != nil {
 		w.fail("the store of %s, after %+v: %v", s.name, found, err)
 	}
-	return !s.excused
+	return !s.excused && !predatesBucket
+}
+
+// hasTierIdentity reports whether the manifest of a survivor names its identity in the bucket.
+func (w *world) hasTierIdentity(s *survivor) bool {
+	manifest, err := vfs.ReadFile(s.files, path.Join(dir, datadir.ManifestFile), 1<<30)
+	w.must(err)
+	return strings.Contains(string(manifest), strconv.Quote(tier.Property))
 }
 
 // checkRescued returns an error unless a store has whole transactions, and all that its node had shown.
