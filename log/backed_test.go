@@ -28,7 +28,7 @@ func (r *room) Writer(level Durability) (*wal.Writer, error) {
 	if fsync {
 		err = r.StartJournal([16]byte{}, inUse)
 	} else {
-		err = r.MapFile([16]byte{}, [16]byte{}, false, inUse)
+		err = r.MapFile([16]byte{}, [16]byte{}, 1, false, inUse)
 	}
 	return r.Manager.Writer(fsync), err
 }

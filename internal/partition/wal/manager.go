@@ -122,13 +122,14 @@ func (m *Manager) GoOn() {
 // MapFile creates and maps the file for write buffers at level os, if that has not been done.
 // boot is vfs.Place.Boot of the directory. An existing file must have nothing to recover. For
 // inUse see StartJournal. With smaller set the file is made smaller if the device is too full.
-func (m *Manager) MapFile(store [16]byte, boot [16]byte, smaller bool, inUse func() error) error {
+// partitions is the number of partitions that may use the file, and decides the size of its slots.
+func (m *Manager) MapFile(store [16]byte, boot [16]byte, partitions int, smaller bool, inUse func() error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.mapped != nil {
 		return nil
 	}
-	o := buffer.SlotsOptions{Bytes: m.o.MappedBytes, Boot: boot, Store: [8]byte(store[:8]), GoesOn: m.goesOn}
+	o := buffer.SlotsOptions{Bytes: m.o.MappedBytes, Partitions: partitions, Boot: boot, Store: [8]byte(store[:8]), GoesOn: m.goesOn}
 	for ; ; o.Bytes /= 2 {
 		o.SlotBytes = slotBytes(o.Bytes)
 		slots, err := buffer.OpenSlots(m.o.FS, m.o.Dir, o)
@@ -149,8 +150,8 @@ func (m *Manager) MapFile(store [16]byte, boot [16]byte, smaller bool, inUse fun
 	}
 }
 
-// slotBytes returns the size of a slot. A small file has smaller slots, so that several
-// partitions have one.
+// slotBytes returns the size of a slot in a store with few partitions. A small file has smaller
+// slots, so that several partitions have one.
 func slotBytes(fileBytes int64) int64 {
 	return min(max(fileBytes/16&^(4<<10-1), 16<<10), 1<<20)
 }

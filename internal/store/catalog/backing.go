@@ -156,13 +156,23 @@ func (b *backing) mapFile() error {
 		b.c.event(Event{Kind: storage.EventVolatile, File: place.Name})
 	}
 	s := b.c.manifest.InUse.Named()
-	return b.MapFile(s.Store, place.Boot, !s.Mapped, func() error {
+	return b.MapFile(s.Store, place.Boot, b.osPartitions(), !s.Mapped, func() error {
 		if s.Mapped && s.Store == b.c.manifest.InUse.Store {
 			return nil
 		}
 		s.Mapped, s.Durability = true, b.c.o.durability()
 		return b.c.commit(b.c.manifest.WithInUse(s))
 	})
+}
+
+// osPartitions returns the number of partitions with os durability.
+func (b *backing) osPartitions() (n int) {
+	for _, t := range b.c.manifest.Topics {
+		if t.Durability(b.c.o.durability()) == log.DurabilityOS {
+			n += int(t.Partitions)
+		}
+	}
+	return n
 }
 
 // Starting reports whether an append may have to wait because a file of the write-ahead path
