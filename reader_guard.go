@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
-
-	"github.com/oncelog/oncelog/internal/basics/ordered"
 )
 
 // readerGuard refuses calls on a Reader that overlap. The zero value is that of an unused reader.
@@ -15,12 +13,11 @@ import (
 // each run of its body, so it does not matter who calls the reader meanwhile. Such a call gets the
 // next records, and the loop continues after them. The record of the body is protected by a loan.
 //
-// The guard is not a mutex, because a read can wait for ever, and because unlocking would be a second
-// atomic operation for each record.
+// The guard is not a mutex, because a read can wait for ever.
 type readerGuard struct {
-	taken      atomic.Int64 // 1 or 0
-	overlapped atomic.Bool  // a call was refused, so several goroutines use the reader
-	closeMu    sync.Mutex   // held while Close has the guard
+	taken      atomic.Bool
+	overlapped atomic.Bool // a call was refused, so several goroutines use the reader
+	closeMu    sync.Mutex  // held while Close has the guard
 }
 
 var (
@@ -30,7 +27,7 @@ var (
 )
 
 // take takes the guard if it is free, and reports whether it did.
-func (g *readerGuard) take() bool { return g.taken.CompareAndSwap(0, 1) }
+func (g *readerGuard) take() bool { return g.taken.CompareAndSwap(false, true) }
 
 // takeAfterClose does the same as take, but first waits for a Close that has the guard.
 func (g *readerGuard) takeAfterClose() bool {
@@ -40,7 +37,7 @@ func (g *readerGuard) takeAfterClose() bool {
 }
 
 // release frees the guard.
-func (g *readerGuard) release() { ordered.Int64(&g.taken, 0) }
+func (g *readerGuard) release() { g.taken.Store(false) }
 
 // enter takes the guard of an open reader. Call leave unless it returns an error.
 func (r *Reader) enter() error {

@@ -8,7 +8,6 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
-	"github.com/oncelog/oncelog/internal/basics/ordered"
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/partition/segment"
@@ -326,7 +325,7 @@ func (l *Log) applyLocked(h *batch.Header, m *batch.Marker, data []byte, now int
 	l.writer.Load().Publish(data, s.Base, pos, h.Size, h.BaseOffset, h.NextOffset(), h.CRC)
 	s.Publish(size)
 	l.front.Publish(h.NextOffset(), firstUndecided(l.table), completed)
-	ordered.Int64(&l.metrics.appendedBytes, l.metrics.appendedBytes.Load()+size)
+	l.metrics.appendedBytes.Add(size)
 	if crosses(pos, size, wal.PieceBytesMin) && l.journal() == nil {
 		l.notePiecesLocked(pos, size)
 	}

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 
 	"github.com/oncelog/oncelog/index"
-	"github.com/oncelog/oncelog/internal/basics/ordered"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -246,7 +245,7 @@ func (s *Segment) Index(e Entry) error {
 func (s *Segment) IndexAborted(t index.AbortedTxn) error { return s.active.txns.Append(t) }
 
 // Publish makes n more written and indexed bytes visible to readers. Only the writer may call it.
-func (s *Segment) Publish(n int64) { ordered.Int64(&s.size, s.size.Load()+n) }
+func (s *Segment) Publish(n int64) { s.size.Add(n) }
 
 // IndexesFull reports whether an index has as many entries as Kafka allows for a file of
 // indexBytes. The time index reserves one entry for its end.

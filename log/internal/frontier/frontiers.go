@@ -8,14 +8,13 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/oncelog/oncelog/internal/basics/ordered"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 )
 
 // Frontiers has the offsets of one log, their waiters, and the generations between its truncations. It is safe
 // for concurrent use.
 type Frontiers struct {
-	// Written with mu held. Waiters are woken after it is unlocked, so release order is enough.
+	// Written with mu held. Waiters are woken after it is unlocked.
 	logStart, lastStable, highWatermark, logEnd, durable atomic.Int64
 
 	mu sync.Mutex // leaf
@@ -97,14 +96,14 @@ func (f *Frontiers) Publish(end, undecided int64, done *producerstate.CompletedT
 	if done != nil {
 		f.completed.push(done.First, done.Last)
 	}
-	ordered.Int64(&f.logEnd, end)
+	f.logEnd.Store(end)
 	moved := true
 	if f.rule == FollowsEnd && !f.ordered {
 		f.raiseLocked(end)
 	} else {
 		moved = f.catchUpLocked(end)
 	}
-	f.mu.Unlock() // it also keeps the stores before the look at the waiters
+	f.mu.Unlock()
 	// At level fsync usually only the log end moves, while many appends wait for their flush.
 	if moved || f.endAwaited.Load() {
 		f.Wake()
@@ -142,7 +141,7 @@ func (f *Frontiers) raiseLocked(highWatermark int64) {
 		highWatermark = min(highWatermark, f.cutAt)
 	}
 	if highWatermark > f.highWatermark.Load() {
-		ordered.Int64(&f.highWatermark, highWatermark)
+		f.highWatermark.Store(highWatermark)
 	}
 	f.deriveLocked()
 }
@@ -153,7 +152,7 @@ func (f *Frontiers) deriveLocked() {
 	highWatermark := f.highWatermark.Load()
 	f.completed.dropStable(highWatermark)
 	unstable := max(min(f.undecided, f.completed.min()), f.logStart.Load())
-	ordered.Int64(&f.lastStable, min(highWatermark, unstable))
+	f.lastStable.Store(min(highWatermark, unstable))
 }
 
 // Flushed moves the durable frontier. If the rule requires it, it moves the high

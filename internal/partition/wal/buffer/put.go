@@ -3,7 +3,6 @@ package buffer
 import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/invariant"
-	"github.com/oncelog/oncelog/internal/basics/ordered"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -60,14 +59,13 @@ func (b *Buffer) Put(h *batch.Header, src batch.Batch, draft *batch.Draft, pos i
 	}
 	if s := c.slot; s != nil {
 		// The published word makes the batch count. If the process ends, memory has the stores of
-		// a goroutine in program order, up to the last instruction that ran, because a store with
-		// release order is not moved before earlier ones. Between processors the append lock orders
-		// them.
+		// a goroutine in program order, up to the last instruction that ran, because an atomic store
+		// is not moved before earlier ones. Between processors the append lock orders them.
 		descriptorOf(s.place(c.batches, from), h.BaseOffset, h.CRC, h.Size, h.LeaderEpoch).put(descriptorAt(s.area, c.batches))
-		ordered.Uint64(s.published, publishedWord(c.batches+1, to))
+		s.published.Store(publishedWord(c.batches+1, to))
 	}
 	c.batches++
 	b.recent = min(b.recent+h.Size, ChunkBytesMax)
-	ordered.Int64(&c.filled, int64(to))
+	c.filled.Store(int64(to))
 	return c.mem[from:to], nil
 }
