@@ -8,9 +8,8 @@ import (
 
 // The memory of a chunk was last read by the processor that wrote it back, and a store has to wait
 // until that one gives its copy up. So an append claims as many bytes as it has itself, a little
-// further on, which the next appends then find ready. On an AMD EPYC, a writer that appends the same
-// batch takes 20% longer without that for 1 KiB, and 2% longer for 100 B. BenchmarkAppendSameBatch in
-// internal/test/store has that workload.
+// further on, which the next appends then find ready. On an AMD EPYC, BenchmarkAppendSameBatch in
+// internal/test/store takes 13% longer without that for batches of 1 KiB.
 const (
 	claimAhead = 1 << 10
 	claimMax   = 4 << 10 // for larger batches the processor sees the pattern itself
