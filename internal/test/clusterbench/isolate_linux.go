@@ -13,7 +13,7 @@ import (
 	"github.com/oncelog/oncelog/internal/test/serveproc"
 )
 
-// groupVariable tells the child process that it is isolated, and has the directory of its control group.
+// groupVariable is set only for the isolated child process, and has the directory of its control group.
 const groupVariable = "ONCELOG_CLUSTERBENCH_GROUP"
 
 // runIsolated runs this program again in private namespaces, and returns the exit status.

@@ -37,6 +37,7 @@ var (
 		"internal/cluster/node":         raftModules,
 		"internal/cluster/protocol":     raftModules,
 		"internal/cluster/raftlog":      raftModules,
+		"internal/test/clusterbench":    {"github.com/twmb/franz-go"},
 		"internal/test/clusterdemo":     {"github.com/twmb/franz-go"},
 		"internal/test/interop":         {"github.com/twmb/franz-go"},
 		"internal/test/replay":          {"github.com/twmb/franz-go"},
