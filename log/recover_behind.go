@@ -45,6 +45,10 @@ func (h held) Defer(served, sameBoot bool) {
 // choosePace returns how much may be left for later. Whatever removed valid batches must be
 // durable before the log is used, or a power loss would bring them back. That holds for what this
 // recovery removes, and for a truncation or recovery that was killed before its sync.
+//
+// So nothing is deferred if valid batches are cut, or in a replicated log. Unless the journal decides
+// where the log ends, nothing is deferred with DurabilityFsync on the direct path either, or if the
+// previous process died during startup or shutdown.
 func (p *loader) choosePace(served, sameBoot bool) pace {
 	o, plan := &p.log.o, p.plan
 	if o.Clean {

@@ -11,6 +11,9 @@ import (
 // Its batches are on the disk, so recovery does not write them or their indexes again. It
 // still syncs the length of the segment and the directory, at once or later: a truncation or a recovery that was
 // interrupted before its syncs leaves files that look the same.
+//
+// A log counts as idle only if no other program wrote it, it took no append since it was last opened,
+// and its indexes match.
 
 // checkIdle sets p.idle and p.timesEnded. It is called before recovery changes a file.
 func (p *loader) checkIdle() {

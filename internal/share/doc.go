@@ -35,12 +35,23 @@
 // A lock does not run while a record waits for a flush before its delivery, and a pool renews it until the
 // commit has pinned it. A stalled disk therefore uses up no attempts.
 //
+// # Delays
+//
+// A delay is stored as a time, so it ends at the same time after a restart or on another leader, as far as the
+// clocks agree. A clock that was set back never makes the wait from that start longer than the whole delay.
+//
 // # Dead letters
 //
 // A broker's rules for dead-letter topics do not apply to one that a queue has named. The state names that
 // topic while letters are waiting, so they go there even if the next queue names none. The handler's last error
 // is stored together with the acknowledgement, so a crash before the letter does not lose it. One record holds
 // 64 KiB of errors, and further ones are only in memory.
+//
+// # Lost records
+//
+// Deleted records are gone by the time that a group notices them, so they are counted by offset, and the count
+// may include markers and aborted records. A queue also counts what compaction has removed. For Kafka's
+// consumers, the broker sees only the gaps between batches.
 //
 // # What Kafka needs to continue
 //

@@ -19,6 +19,9 @@ const (
 // Other queues wait only once, however many suspects there are and however long they take. The first record that
 // they take afterwards ends the suspect's time alone, so a crash then gives nothing up. A job that always crashes
 // that late would run for ever, so a final suspect stays marked as alone next to records that are no suspects.
+//
+// A suspect is final after three last deliveries whose crashes came too late. The suspects of other queues wait
+// for its next delivery, because two suspects cannot be distinguished otherwise.
 type gate struct {
 	// unsaved has the partitions in which a last delivery has ended, or no longer runs alone. Until that is durable,
 	// a crash would be blamed on it. Each change makes a new list.

@@ -11,6 +11,9 @@ import (
 // ticket keeps its place for the connection's next fetch. Whenever the budget has no debt, the first ticket leaves
 // the line, and its bytes are charged. So the debt stays near one response, however many fetches there are.
 //
+// The size of a batch is known only after the read, so a fetch may have read more than it reserved. If it then
+// finds a debt, it sends nothing. A share fetch gives its records back, which does not count as a delivery.
+//
 // The zero value has no place. The meter's lock guards a ticket.
 type Ticket struct {
 	account *account // nil: it has no place and no reservation

@@ -30,6 +30,8 @@ const (
 // discover joins the cluster that greets this node as a member, or that a listed node belongs to. Only if
 // all listed nodes answer, and no cluster has contacted any of them, it founds one, or waits for the node
 // that does.
+//
+// If two new nodes disagree, the later one stops, because neither can know which list is right.
 func (l *loop) discover() error {
 	allHere := cmp.Or(l.contacts.allHere, l.now)
 	l.contacts.allHere = time.Time{}

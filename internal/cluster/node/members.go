@@ -84,6 +84,10 @@ func (l *loop) knowsVoters(m protocol.Member) bool {
 
 // adjustMembers makes one step towards a voter for each node. Founding, adding and replacing are the
 // same path: remove the replica that is gone, add a learner, promote it when it has caught up.
+//
+// It works from greetings, which nodes send five times a second with their state, membership, indexes and
+// free space. Only a greeting from the recorded address can replace a replica. A leader that is removed
+// hands over first, because with two voters the other could miss the commit and never be elected.
 func (l *loop) adjustMembers() {
 	members := l.state.Members
 	for _, m := range members.List {

@@ -38,6 +38,10 @@
 //     the .log and then the indexes into place. Sync the directory between these steps.
 //  5. Record the first dirty offset in cleaner-offset-checkpoint.
 //
+// oncelog.compacted rises before a swap, so that recovery knows what may have changed.
+// cleaner-offset-checkpoint rises after the round, because raising it early could remove a tombstone before the
+// value that it deletes.
+//
 // A replacement below 256 KiB may use the space that the cleaner otherwise leaves to appends.
 //
 // # The key map

@@ -13,6 +13,13 @@ import (
 // This file keeps the cleaner from beginning a copy that cannot fit. The size of the old segments is usually
 // answer enough. If the disk has less than that, the cleaner reads them once without writing, because the
 // result may be much smaller, and is often what frees the disk.
+//
+// Compaction also merges fewer segments if only those fit, and measures again after growing pauses, because
+// newer keys can make the result smaller.
+//
+// A file system may not show its free space, or a quota may be lower. The copy is then tried, and removed when
+// it fails. Erasure has a time to keep, so instead of pausing ever longer it regularly tries to allocate the
+// space, and copies only if it can.
 
 // SpaceError reports that the copy of a segment does not fit on the disk. It wraps segment.ErrNoSpace.
 type SpaceError struct {

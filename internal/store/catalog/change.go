@@ -20,6 +20,15 @@ import (
 // commit makes a manifest durable. The caller holds changeMu, or is Open. If that fails,
 // commit writes the old manifest again. If that fails too, the change is in doubt: the error
 // wraps log.ErrOutcomeUnknown, and resolveDoubt tries again later.
+//
+// That happens every second, before any other change, and in Close. Until then:
+//   - The partitions of CreateTopic and AddPartitions do not exist, but a crash may bring them back
+//     empty.
+//   - The configuration from before AlterTopic applies, but a crash may bring the new one. If the
+//     durability mode was to change, appends are refused until Reopen, which the store calls itself
+//     after a shortage.
+//   - The topic of DeleteTopic is gone and the journal frees nothing, but a crash may bring the topic
+//     back with its records.
 func (c *Catalog) commit(m *datadir.Manifest) error {
 	b, err := c.encode(m)
 	if err != nil {

@@ -75,6 +75,9 @@ func (s *shutdown) await(ctx context.Context) bool {
 }
 
 // run does the work of the first Close.
+//
+// It omits the clean-shutdown marker if a partition is damaged, has failed or did not close in time, if
+// the directory of a deleted topic could not be moved, or if the manifest is in doubt.
 func (s *shutdown) run(ctx context.Context) error {
 	c := s.c
 	s.stopAppends(c.all())

@@ -17,6 +17,9 @@ import (
 var process leaderepoch.Process
 
 // leaderEpochs decides when a partition begins a new leader epoch, and stores the decisions.
+//
+// A partition writes the new epoch to its own files with its next batch. Until then, BeginEpoch and
+// AppendReplica of package log may replace it with a lower one.
 type leaderEpochs struct {
 	o      *Options
 	fs     vfs.FS

@@ -10,6 +10,17 @@ import (
 // Stop describes how the last writer of a partition left it. It has every fact that decides between a
 // torn tail and damage, and that the files at the root stop showing once the store has started again.
 // Source takes such facts from nowhere else.
+//
+// The facts come from this evidence:
+//   - The clean-shutdown marker proves that the log ends exactly at its recovery point, and has no torn
+//     tail.
+//   - The journal, with the manifest's record that it is in use, proves that the log has reached the
+//     journal's end, and that nothing after that was acknowledged.
+//   - The checksum of a cluster node's recovery points, or a slot of oncelog.tail from before a reboot,
+//     proves that the log has reached its recovery point.
+//   - The manifest and Kafka's checkpoint files show whether Kafka or a cleaner may have left gaps, and
+//     whether the recovery points were lost. Without them, the log must still reach the offsets of its
+//     entry in RefusedFile, and the journal's end.
 type Stop struct {
 	Point int64 // the recovery point
 	End   int64 // the log has reached this offset, whatever its segments show; 0: unknown

@@ -145,6 +145,8 @@ func (j *judge) fate(ctx context.Context, n tier.Name) (fate, error) {
 
 // compareWith returns the fate of an orphan whose offsets from an offset on are in segments of the table. These may
 // have other records, if the store has lost both its table and its log.
+//
+// The same offsets are no proof either after a repair, which may have filled them with empty batches.
 func (j *judge) compareWith(ctx context.Context, n tier.Name, from int64, copies []object.Info) (fate, error) {
 	own, first := j.listed.of(n), &copies[0]
 	// The index is put last, so an upload without one has failed, and its repetition needs no download.

@@ -22,6 +22,9 @@ import (
 // The store asks for the proof after it has put a segment and before it reads that back. If the bucket was another
 // one during the put, either the proof fails or the segment is not found. So the table has no segment that went to
 // the wrong place, and admit can rely on the table at the next startup.
+//
+// If a leader uses a copy of the bucket that has all segments, the other nodes refuse their bucket after its
+// first upload, and keep their segments.
 
 // shows reports whether a listing has a claim, or the claim of a later leader or a copy that has replaced it.
 func shows(claims []tier.Claim, c *tier.Claim) bool {

@@ -160,6 +160,8 @@ func (m *Manager) recordRelease(ctx context.Context, p partition, from, next int
 
 // check verifies that the bucket has the local records from an offset on, and returns where it has got. The leader
 // reads every byte, since the object is about to become the only copy, and uploads again what the bucket has lost.
+//
+// Followers read only the index and the last block, so that a cluster downloads each segment once.
 func (r *releaser) check(ctx context.Context, session func() (tier.Session, error), p partition, from int64) (next int64, err error) {
 	m := r.m
 	e, found, err := m.o.Table.Entry(p.key, from)

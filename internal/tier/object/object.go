@@ -6,6 +6,9 @@
 // against the store's own record, including the offsets and leader epochs of the batches, which
 // their own checksums do not cover.
 //
+// The index has no producer snapshot and no leader epochs, because a node needs the producer state only
+// from its first local segment on, and keeps the epochs of the whole log on its disk.
+//
 // The functions of this package try each request once, and set no deadlines.
 package object
 
