@@ -69,6 +69,8 @@ const (
 // runJobsUntil takes the place of a sleep in a store without goroutines: the caller runs the jobs that it would
 // wait for. If they make no progress, it returns noSpace: at once if the attempt confirms that the disk is full, and
 // otherwise after about ten seconds.
+//
+// It keeps trying for that long because another caller may be in the middle of the work.
 func (l *Log) runJobsUntil(ctx context.Context, attempt func() error, noSpace error) error {
 	for idle := 0; ; {
 		switch err := attempt(); {

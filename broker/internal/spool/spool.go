@@ -5,6 +5,8 @@
 // consists of blocks, and each transfer has a Queue of them. The file is created for the first block, loses its
 // name at once, and is closed with the last block. It is never synced, and nothing of it outlives the process.
 //
+// A request returns to memory when it is complete, and a response is sent from the spool.
+//
 // The kernel reports a failed write-back only to a sync, and a later read may then return the bytes of another
 // client. Each block therefore has a checksum in memory, which is verified before its bytes are used.
 //

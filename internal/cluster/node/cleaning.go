@@ -10,7 +10,8 @@ import (
 )
 
 // The cleaner removes a tombstone only when all nodes have cleaned past it long enough ago, so it asks
-// them before each round. Package cleaner has the rule.
+// them before each round that could remove one. It waits up to 2 s for each node. Package cleaner has
+// the rule.
 
 // kindSettled is the request for the settled offset of a partition. A frame with the offset, as
 // JSON, follows the reply.

@@ -12,6 +12,9 @@ import (
 //
 // A header that was refused may still reach the disk, and would then replace all entries that the file before it
 // has taken since. The log therefore never returns to that file, and stores the header before its next write.
+//
+// Until then the log trims nothing that depends on the header. A node that starts on a full disk treats
+// its last writes in the same way.
 type unstored struct {
 	pos   int64
 	bytes []byte // are kept, because the kernel may drop their pages after a failed sync

@@ -18,6 +18,8 @@ const syncStepBytes = 16 << 20
 //
 // No byte counts as durable afterwards. The rules of Sync apply all the same, because a step can receive
 // the error of a failed write, which the next sync then does not report.
+//
+// A log ends the steps early when it is closing, or when a caller needs a flush.
 func (s *Segment) SyncAhead(hurry func() bool) error {
 	pos := max(s.synced.Load(), s.resumed.Load())
 	if s.ahead.Store(0); s.size.Load()-pos <= syncStepBytes {

@@ -26,6 +26,9 @@ import (
 //
 // The member gives the rollback point up when the copy is complete, when it applies an entry, and when its disk is
 // full. The goal stays until it is reached, so that a detach can say what is missing.
+//
+// Release 0.5.0 records neither a goal nor a rollback point. Only a flag in oncelog.node shows that it
+// has begun a copy, and that release clears the flag if it is restarted before the copy is complete.
 type transit struct {
 	goal     atomic.Pointer[datadir.Goal]     // nil: the partitions are as of one instant
 	rollback atomic.Pointer[datadir.Manifest] // of the rollback point; nil: there is none

@@ -20,4 +20,13 @@
 // real clock therefore reports spins and deadlocks of mutexes. For the same reason, the histories must
 // not make a goroutine wait for the clock while it holds a contended mutex. So a slow operation only
 // yields the processor. The test leaves out hanging disks, crashes and clusters.
+//
+// # Repeating a failure
+//
+// A failure prints the stacks of all goroutines, the rule that was broken and the seed. After a panic,
+// the seed is in the first line of the stack. This command repeats the history 2,000 times:
+//
+//	go test -tags invariants ./internal/test/liveness -liveness.seed=N
+//
+// The watchdog reports after two minutes, and -liveness.watchdog=5s shortens that time.
 package liveness

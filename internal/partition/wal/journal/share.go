@@ -234,6 +234,9 @@ func (j *Journal) writeShares() {
 // loweredShareBytes returns the size from which writing a share once pays under bulk load. Each checkpoint syncs
 // every partition that has bytes in a half of the journal. With many of them, such a sync covers little more than
 // one share, so the second copy saves few syncs.
+//
+// The size is then a quarter of the journal divided by the busy partitions, but at least 64 KiB by
+// default.
 func (j *Journal) loweredShareBytes() int64 {
 	busy := max(len(j.halves[0].handles), len(j.halves[1].handles), 1)
 	perCheckpoint := j.header.halfBytes / int64(busy)
