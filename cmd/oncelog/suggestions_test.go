@@ -37,14 +37,18 @@ var (
 	// advised matches a command at the start of a text, or after the words that introduce it.
 	advised = regexp.MustCompile(`(?m)(?:^|: |[Rr]un |[Ss]ee |with )oncelog ([a-z][^\n]*)`)
 	// typed matches a command in a script or an example.
-	typed = regexp.MustCompile(`(?m)(?:^\s*(?:\$ )?|\| |&& |\$\(|<\(|sudo |-- |exec )(?:[A-Z_]+=\S+ )*(?:bin/|go run ./cmd/)?oncelog ([a-z-][^\n]*)`)
+	typed = regexp.MustCompile(`(?m)(?:^\s*(?:\$ )?|\| |&& |\$\(|<\(|sudo |-- |exec (?:[A-Z]+ )?)(?:[A-Z_]+=\S+ )*(?:bin/|/|go run ./cmd/)?oncelog ([a-z-][^\n]*)`)
+	// imageRun matches the flags that the container image passes to the command serve.
+	imageRun = regexp.MustCompile(`docker run .* oncelog (--[^\n]*)`)
 
 	// commandEnd matches the prose or the shell syntax after a command.
 	commandEnd  = regexp.MustCompile(`\b[,;.:]( |$)|\)|\s(\d?[<>]|[|&#(])`)
 	placeholder = regexp.MustCompile(`^[$A-Z]`)
+	bareFlag    = regexp.MustCompile(`^-(-[^=]+|[A-Za-z])$`)
 	quoted      = regexp.MustCompile(`\$\([^)]*\)|"[^"]*"|'[^']*'`)
 	continued   = regexp.MustCompile(`\\\n\s*`)
 	formatVerb  = regexp.MustCompile(`%(\[\d\])?[.\d]*[sdvqx]|{{[^}]*}}`)
+	inlineCode  = regexp.MustCompile("`[^`\n]+`")
 	codeBlock   = regexp.MustCompile("(?ms)^\\s*```(\\w*)\n.*?^\\s*```")
 )
 
@@ -110,15 +114,28 @@ func suggestionsIn(t *testing.T, path string) (all []suggestion) {
 		for _, block := range codeBlock.FindAllStringSubmatch(continued.ReplaceAllString(text, ""), -1) {
 			for line := range strings.Lines(block[0]) {
 				if block[1] == "sh" || block[1] == "bash" || strings.HasPrefix(strings.TrimSpace(line), "$ ") {
-					all = append(all, findSuggestions(typed, path, line)...)
+					all = append(all, findSuggestions(typed, path, imageRun.ReplaceAllString(line, "oncelog serve --data /data $1"))...)
 				}
 			}
 		}
+		text = withProgramName(text)
 		if all = append(all, findSuggestions(mentioned, path, text)...); filepath.Ext(path) == ".yaml" {
 			all = append(all, findSuggestions(advised, path, strings.ReplaceAll(text, `"`, "\n"))...)
 		}
 	}
 	return all
+}
+
+// withProgramName completes the inline code of a text that begins with a command, such as "cluster status".
+func withProgramName(text string) string {
+	commands := newRootCommand().Commands()
+	return inlineCode.ReplaceAllStringFunc(text, func(code string) string {
+		first, _, hasMore := strings.Cut(code[1:], " ")
+		if hasMore && slices.ContainsFunc(commands, func(cmd *cobra.Command) bool { return cmd.Name() == first }) {
+			return "`oncelog " + code[1:]
+		}
+		return code
+	})
 }
 
 // withoutSuggestions has the files that quote the first lines of oncelog's files.
@@ -148,7 +165,7 @@ func (s suggestion) check() error {
 	}
 	cmd.InitDefaultHelpFlag()
 	cmd.InitDefaultVersionFlag()
-	if last := len(rest) - 1; !s.whole && last >= 0 && strings.HasPrefix(rest[last], "--") && !strings.Contains(rest[last], "=") {
+	if last := len(rest) - 1; !s.whole && last >= 0 && bareFlag.MatchString(rest[last]) {
 		rest[last] += "=" + unknownWord // A sentence may name a flag without its value.
 	}
 	cmd.Flags().VisitAll(func(f *pflag.Flag) { f.Value = lenientValue{f.Value} })
@@ -225,6 +242,22 @@ func TestSuggestions_MistakesAreFound(t *testing.T) {
 		"to abort it: oncelog txn abort a b --server VALUE", "run oncelog topic trim orders --server VALUE, and wait",
 	} {
 		found := slices.Concat(findSuggestions(mentioned, "", text), findSuggestions(advised, "", text))
+		if len(found) != 1 || found[0].check() == nil {
+			t.Errorf("%q passes as %+v", text, found)
+		}
+	}
+}
+
+func TestSuggestions_MistakesInPagesAreFound(t *testing.T) {
+	page := filepath.Join(t.TempDir(), "page.md")
+	for _, text := range []string{
+		"Run `cluster state` first.",
+		"```sh\nkubectl exec oncelog-0 -- /oncelog cluster status --gone\n```",
+		"```sh\ndocker exec CONTAINER /oncelog debug bundel\n```",
+		"```sh\ndocker run -v oncelog:/data oncelog --advertize localhost\n```",
+	} {
+		noError(t, os.WriteFile(page, []byte(text), 0o600))
+		found := suggestionsIn(t, page)
 		if len(found) != 1 || found[0].check() == nil {
 			t.Errorf("%q passes as %+v", text, found)
 		}
