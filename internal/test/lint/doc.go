@@ -10,6 +10,8 @@
 // TestAPI_Compatible keeps the exported API of the public packages compatible: each entry
 // of the listings in testdata/api must still exist. "make api" adds new ones.
 //
+// The tests TestDocuments* check the links of all documents, and the manual's commands of make and go.
+//
 // TestPlatforms checks the types of the code for the other systems and processors.
 //
 // TestDownload_NoFixtures keeps large fixtures out of the module that users download.
