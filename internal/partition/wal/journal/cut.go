@@ -35,7 +35,7 @@ func (j *Journal) followCores() {
 		j.cutBytes = cmp.Or(forced, min(commitFullBytes, j.runMax/commitFullRuns))
 	case !j.manyCores || !vfs.SyncErrorsReachAll:
 	case forced > 0:
-		j.cutBytes = forced
+		j.cutBytes, j.cutsCached = forced, true
 	case j.writer.direct != nil:
 		j.cutBytes = cutBytesDefault
 	}
@@ -47,6 +47,9 @@ func (j *Journal) followCores() {
 func (j *Journal) cuts() bool {
 	if !j.HasFile() {
 		return true
+	}
+	if j.writer.direct == nil && !j.cutsCached { // The device may have refused a direct write meanwhile.
+		return false
 	}
 	return j.cutBytes > 0 && !j.flights.gate.IsSlow() && j.filler == nil && !j.flights.repeats
 }

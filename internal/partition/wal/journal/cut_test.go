@@ -106,6 +106,35 @@ func TestCut_FollowsCores(t *testing.T) {
 	}
 }
 
+// TestCut_EndsWithDirectWrites: once the device has refused a direct write, a backlog is one run again.
+func TestCut_EndsWithDirectWrites(t *testing.T) {
+	if !vfs.SyncErrorsReachAll {
+		t.Skip("runs overlap only on Linux")
+	}
+	synctest.Test(t, func(t *testing.T) {
+		const backlog = (512 << 10) / waitingBatch
+		a := &airfield{t: t, mem: vfs.NewMem()}
+		a.mem.SetDirect(1 << 30)
+		j := started(t, Options{FS: faultfs.New(a.mem, faultfs.Plan{Hook: a.hook}), Cores: 64, Bytes: 8 << 20, Delay: never})
+		l := join(t, j, 1, 1+2*backlog)
+		synctest.Wait() // the filler ends
+		must(t, l.wait(l.publish(0, nil)))
+		a.nextWrite = syscall.EINVAL
+		var runs int64
+		for range 2 {
+			before := j.Stats().Runs
+			for range backlog {
+				l.publish(0, nil)
+			}
+			must(t, j.Flush(t.Context()))
+			runs = j.Stats().Runs - before
+		}
+		if runs != 1 {
+			t.Errorf("the second backlog has %d runs", runs)
+		}
+	})
+}
+
 func TestCut_Backlog(t *testing.T) {
 	cutting(t, func(t *testing.T, a *airfield) {
 		const batches = (overlap.DepthMax + 2) * batchesPerCut
@@ -333,4 +362,15 @@ func TestCut_NoAllocation(t *testing.T) {
 	if n := testing.AllocsPerRun(100, round); n != 0 || len(j.flights.spare) < 4 {
 		t.Errorf("%v allocations for a backlog, with %d flights", n, len(j.flights.spare))
 	}
+}
+
+func TestCloseHalf_WithoutFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		j := started(t, Options{Manual: true, Commit: func(Run) func() error { return nil }})
+		l := join(t, j, 1, 1)
+		must(t, l.wait(l.publish(0, nil)))
+		if j.CloseHalf() {
+			t.Error("a journal without a file has closed a half")
+		}
+	})
 }

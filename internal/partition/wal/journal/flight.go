@@ -22,6 +22,7 @@ type flight struct {
 	began   time.Time
 	took    time.Duration
 	err     error
+	refused bool // The device takes no direct write of this kind.
 
 	// Each flight has a descriptor of its own, because Linux reports a failed write-back only once for each
 	// descriptor. The sync of a later run could otherwise take the error of this one.
@@ -179,7 +180,8 @@ func (f *flight) write(c *chain) error {
 	c.pass(f.header.sequence+1, seal(b, &f.header))
 	f.encoded = time.Since(began)
 	_, err := f.file.WriteAt(b, f.header.pos)
-	if vfs.IsFull(err) || errors.Is(err, syscall.EINVAL) {
+	f.refused = errors.Is(err, syscall.EINVAL)
+	if vfs.IsFull(err) || f.refused {
 		return errRepeat
 	}
 	return err
@@ -278,7 +280,11 @@ func (j *Journal) rewind(first *flight) {
 		entries = append(entries, f.entries...)
 		clear(f.entries)
 	}
-	if err := j.flights.close(); err != nil { // the flusher may give up direct writes
+	err := j.flights.close() // the flusher may give up direct writes
+	if first.refused {
+		err = errors.Join(err, j.writer.closeDirect())
+	}
+	if err != nil {
 		j.failRun(first.header.sequence, err)
 		return
 	}

@@ -62,12 +62,12 @@ func (j *Journal) closeHalf() bool {
 }
 
 // CloseHalf closes the current half if it has runs, so that Due and Free can free everything
-// that was flushed before. It returns false if the half is empty, or if the other half has yet
-// to be freed.
+// that was flushed before. It returns false if the half is empty, if the other half has yet
+// to be freed, or if there is no file.
 func (j *Journal) CloseHalf() bool {
 	j.lockIdle()
 	defer j.release()
-	if j.Err() != nil || j.sequence == j.halves[j.current].sequence {
+	if !j.HasFile() || j.Err() != nil || j.sequence == j.halves[j.current].sequence {
 		return false
 	}
 	return j.closeHalf()

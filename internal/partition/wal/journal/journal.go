@@ -62,8 +62,9 @@ type Journal struct {
 	chain    *chain
 
 	// Set by followCores.
-	manyCores bool
-	cutBytes  int64 // the size at which the runs of a backlog are full; 0: no backlog is cut
+	manyCores  bool
+	cutsCached bool  // A test wants a backlog to be cut even without direct writes.
+	cutBytes   int64 // the size at which the runs of a backlog are full; 0: no backlog is cut
 
 	queue   queue
 	members map[*Handle]struct{} // guarded by queue.mu
