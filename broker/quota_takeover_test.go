@@ -48,7 +48,7 @@ func TestTakeOver_Quotas(t *testing.T) {
 	check("[{{user=hr} [producer_byte_rate=1024.000000]}]")
 	appendMetadata(t, o.Store.MetadataDir, quotaRecord("client-id", "app", "request_percentage", 2.5))
 	check("[{{user=hr} [producer_byte_rate=1.000000]}]")
-	if text := said(t, dir, o); !strings.Contains(text, "other quotas") || strings.Contains(text, "changed access rules") {
+	if text := said(t, dir, o); !strings.Contains(text, "other quotas") || strings.Contains(text, "changed ACLs") {
 		t.Errorf("the log has %q", text)
 	}
 	o.TakeOver = oncelog.TakeOverForce

@@ -51,7 +51,7 @@ func (r *role) takeOver(ctx context.Context) error {
 		r.options.NodeID = &id
 	}
 	if err := auth.TakeOver(ctx, r.acls, r.users, r.logger); err != nil {
-		return fmt.Errorf("take over Kafka's access rules and users: %w", err)
+		return fmt.Errorf("take over Kafka's ACLs and users: %w", err)
 	}
 	if err := r.quotas.takeOver(ctx, r.logger); err != nil {
 		return fmt.Errorf("take over Kafka's quotas: %w", err)
@@ -71,7 +71,7 @@ func (r *role) checkLost(ctx context.Context) error {
 	if lost, err := r.store.Property(kraft.AccessLostProperty); err != nil || lost == "" {
 		return err
 	}
-	const what = "a repair has made the manifest anew, so that all stored access rules and users are lost"
+	const what = "a repair has made the manifest anew, so that all stored ACLs and users are lost"
 	if o := &r.options.Access; o.Enforce && o.AllowWithoutRule {
 		return fmt.Errorf("%w: %s, and with allow.everyone.if.no.acl.found=true all that they protected would be open: "+
 			"move the directory aside and restore a backup, or start once with false and make the rules again", oncelog.ErrInvalidOptions, what)
@@ -91,7 +91,7 @@ func (r *role) checkProtection() error {
 		return err
 	}
 	refuse := func(why, remedy string) error {
-		return fmt.Errorf("%w: the access rules of the Kafka node %s, and with allow.everyone.if.no.acl.found=true all that they protected would be open: "+
+		return fmt.Errorf("%w: the ACLs of the Kafka node %s, and with allow.everyone.if.no.acl.found=true all that they protected would be open: "+
 			"%s, or start without them with oncelog.take.over=never", oncelog.ErrInvalidOptions, why, remedy)
 	}
 	o, rules := &r.options.Access, r.acls.Len()
@@ -101,7 +101,7 @@ func (r *role) checkProtection() error {
 	case o.Enforce && o.AllowWithoutRule && state == kraft.Withheld && rules == 0:
 		return refuse("were not taken over", "take them with oncelog.take.over=force")
 	case !o.Enforce && rules > 0:
-		r.logger.Warn("the directory has access rules, but they protect nothing: every client may do everything. Set authorizer.class.name to enforce them", "access_rules", rules)
+		r.logger.Warn("the directory has ACLs, but they protect nothing: every client may do everything. Set authorizer.class.name to enforce them", "access_rules", rules)
 	}
 	return nil
 }

@@ -38,7 +38,7 @@ func TestTakeOver_BackFromKafka(t *testing.T) {
 	appendMetadata(t, o.Store.MetadataDir, "\x01\x04\x00\x02\x07clicks\x0fcleanup.policy\x08compact\x00",
 		"\x01\x12\x00sixteen bytes id\x02\x07orders\x03\x08User:hr\x02*\x03\x03\x00")
 	for range 2 {
-		if text := said(t, dir, o); !strings.Contains(text, "Kafka has changed access rules") {
+		if text := said(t, dir, o); !strings.Contains(text, "Kafka has changed ACLs") {
 			t.Errorf("the log has %q", text)
 		}
 	}

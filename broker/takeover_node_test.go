@@ -121,7 +121,7 @@ func TestTakeOver_NoMetadata(t *testing.T) {
 	if b, err := broker.Start(dir, o); err == nil {
 		stop(t, b)
 		t.Fatal("it starts without the rules")
-	} else if !strings.Contains(err.Error(), "access rules") {
+	} else if !strings.Contains(err.Error(), "ACLs") {
 		t.Fatal(err)
 	}
 	b := start(t, dir, broker.Options{NodeID: new(3)})

@@ -275,7 +275,7 @@ func (v *repairView) mendManifest() error {
 		return nil
 	}
 	v.find(datadir.ManifestFile, damage.Error(), "it is made anew from the directories; the configuration of topics is lost, so that nothing is deleted by age or size until they have one again; "+
-		"a broker's access rules and users are lost too")
+		"a broker's ACLs and users are lost too")
 	v.salvaged = true
 	// Greater than all ids that were reserved: those are fewer than the milliseconds since 1970.
 	first := datadir.KafkaIDs + v.now().UnixMilli()

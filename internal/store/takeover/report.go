@@ -37,16 +37,16 @@ func (p *Plan) Report(logger *slog.Logger, topics []catalog.TopicInfo, d *topicc
 		logger.Warn("some of Kafka's configurations are not possible here, and were not taken over", "configurations", some(p.left))
 	}
 	if p.changed {
-		logger.Warn("Kafka has changed access rules, users or defaults of topics since they were taken over, and these changes have no effect. " +
+		logger.Warn("Kafka has changed ACLs, users or defaults of topics since they were taken over, and these changes have no effect. " +
 			"Start once with oncelog.take.over=force to add what is new, and repeat the other changes here")
 	}
 	if p.unread != nil {
-		logger.Warn("Kafka's metadata cannot be read, so its topic configurations, access rules and users are not known. "+
+		logger.Warn("Kafka's metadata cannot be read, so its topic configurations, ACLs and users are not known. "+
 			"Name the directory that has "+kraft.Dir+" in metadata.log.dir and start again. "+
 			"oncelog.take.over=force accepts a torn end, and oncelog.take.over=never does without the metadata", "error", p.unread)
 	}
 	if c := p.withheld; c != nil {
-		logger.Warn("Kafka's metadata was not taken over, because the directory was in use before: its topic configurations, access rules and users have no effect. "+
+		logger.Warn("Kafka's metadata was not taken over, because the directory was in use before: its topic configurations, ACLs and users have no effect. "+
 			"Start with oncelog.take.over=force to take it, or with oncelog.take.over=never", "access_rules", len(c.Rules), "users", len(c.Users()))
 	}
 	reportUnknown(logger, topics, d)
