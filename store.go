@@ -67,7 +67,8 @@ type Store struct {
 // Open returns ErrLocked, with the name of the other process, if the directory is in use. The other
 // errors are ErrInvalidOptions, ErrPartitionDir, ErrMember, ErrManifest, ErrNewerFormat, and those of
 // the file system. The first Open with a bucket can also return ErrTierOwner, bucket.ErrDenied and
-// bucket.ErrNoBucket.
+// bucket.ErrNoBucket. Recovery can return ErrJournalMissing, ErrTailMissing, ErrJournalDamaged,
+// ErrCorrupt, *TailError and *ForeignWriterError; see docs/internals/crash-recovery.md.
 func Open(dir string, o Options) (*Store, error) { return open(dir, o, catalog.Node{}) }
 
 func open(dir string, o Options, n catalog.Node) (*Store, error) {
