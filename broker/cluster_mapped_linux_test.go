@@ -40,11 +40,23 @@ func TestFetch_MemberIsOpenedAgainUnderAResponse(t *testing.T) {
 	for i := 0; i < 30 && err == nil; i++ {
 		_, err = store.Append(t.Context(), tp, one, oncelog.AppendOptions{})
 	}
-	path := filepath.Join(dir, "orders-0", "00000000000000000000.log")
-	content, readErr := os.ReadFile(path)
-	if err = errors.Join(err, readErr); err != nil {
+	if err != nil {
 		t.Fatal(err)
 	}
+	path := filepath.Join(dir, "orders-0", "00000000000000000000.log")
+	var content []byte
+	// The end of the last batch may stay in the write buffer, but it has only zeros, as the file has there.
+	until(t, "all batches are written back", func() bool {
+		if content, err = os.ReadFile(path); err != nil {
+			t.Fatal(err)
+		}
+		for i := range 30 {
+			if end := (i + 1) * len(one); len(content) < end || batch.Batch(content[end-len(one):end]).CheckCRC() != nil {
+				return false
+			}
+		}
+		return true
+	})
 	if got := fetchedOrders(newPipeline(t, b)).RecordBatches; len(got) == 0 || !bytes.HasPrefix(content, got) {
 		t.Fatalf("a usual fetch has %d bytes", len(got))
 	}

@@ -100,7 +100,7 @@ func TestStart_RulesLostByRepair(t *testing.T) {
 	} else if !errors.Is(err, oncelog.ErrInvalidOptions) {
 		t.Fatal(err)
 	}
-	if text := said(t, dir, broker.Options{Access: broker.AccessOptions{Enforce: true}}); !strings.Contains(text, "rules and users are lost") {
+	if text := said(t, dir, broker.Options{Access: broker.AccessOptions{Enforce: true}}); !strings.Contains(text, "ACLs and users are lost") {
 		t.Errorf("the log has %q", text)
 	}
 	if text := said(t, dir, o); text != "" {
