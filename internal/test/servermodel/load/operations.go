@@ -34,7 +34,7 @@ func (w Work) partition(i int) oncelog.TopicPartition {
 	return oncelog.TopicPartition{Topic: topic, Index: int32(i % w.Partitions)}
 }
 
-// appends returns an operation with which each writer visits all partitions in turn. The writers begin at even distances.
+// appends returns an operation with which each writer visits one partition after the other. The writers begin at even distances.
 func (w Work) appends(s *oncelog.Store, value []byte) (operation, error) {
 	var builder batch.Builder
 	builder.Reset(nil, batch.Plain)
