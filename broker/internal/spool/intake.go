@@ -5,23 +5,30 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 )
+
+// oldestEvery is how many turns it takes until the oldest upload has one.
+const oldestEvery = 8
 
 // Intake keeps uploads from entering the spool faster than the broker can finish them. It is safe for concurrent use.
 //
 // If the broker is the bottleneck, uploads that share its speed equally can all run into the timeouts of their clients,
 // which then send them again, for ever. So one upload writes at a time, and the next is the one that lacks the fewest
-// bytes. None writes while the backlog, which consists of the complete uploads that wait for memory, is too large.
+// bytes. A few turns go to the oldest one instead, so that a stream of smaller uploads cannot stop it. None writes while
+// the backlog, which consists of the complete uploads that wait for memory, is too large.
 //
 // An upload asks for a turn only for bytes that have arrived, so it never waits for a slow client.
 type Intake struct {
 	backlogMax int
+	uploads    atomic.Int64
 
 	mu sync.Mutex // leaf
 	// Guarded by mu.
 	holder  *Turn // nil if no upload writes
 	backlog int
 	waiters []*Turn // by lacking
+	grants  int
 }
 
 // NewIntake returns an intake that pauses while the backlog has more than so many bytes.
@@ -37,25 +44,34 @@ func (in *Intake) AddBacklog(bytes int) {
 
 func (in *Intake) openLocked() bool { return in.holder == nil && in.backlog <= in.backlogMax }
 
-// grantLocked gives the first waiter its turn, if it can have one.
+// grantLocked gives the next waiter its turn, if it can have one.
 func (in *Intake) grantLocked() {
 	if !in.openLocked() || len(in.waiters) == 0 {
 		return
 	}
-	in.holder = in.waiters[0]
+	next := 0
+	in.grants++
+	if in.grants%oldestEvery == 0 {
+		oldest := slices.MinFunc(in.waiters, func(a, b *Turn) int { return cmp.Compare(a.number, b.number) })
+		next = slices.Index(in.waiters, oldest)
+	}
+	in.holder = in.waiters[next]
 	in.holder.granted <- struct{}{}
-	in.waiters = slices.Delete(in.waiters, 0, 1)
+	in.waiters = slices.Delete(in.waiters, next, next+1)
 }
 
 // Turn is the place of one upload at an intake. One goroutine at a time uses it, for any number of writes.
 type Turn struct {
 	intake  *Intake
+	number  int64 // An older upload has a lower one.
 	lacking int
 	granted chan struct{}
 }
 
 // NewTurn returns the place for an upload.
-func (in *Intake) NewTurn() *Turn { return &Turn{intake: in, granted: make(chan struct{}, 1)} }
+func (in *Intake) NewTurn() *Turn {
+	return &Turn{intake: in, number: in.uploads.Add(1), granted: make(chan struct{}, 1)}
+}
 
 // TryBegin is Begin without waiting. It reports whether the upload may write.
 func (t *Turn) TryBegin() bool {

@@ -46,6 +46,22 @@ func TestIntake_NearestToItsEndFirst(t *testing.T) {
 	})
 }
 
+func TestIntake_SmallerUploadsDoNotStopTheOldest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		in := NewIntake(100)
+		in.AddBacklog(101)
+		const large = 1000
+		sizes := append([]int{large}, slices.Repeat([]int{10}, 3*oldestEvery)...)
+		served := queueUp(t, in, sizes...)
+		in.AddBacklog(-101)
+		for turns := 1; <-served != large; turns++ {
+			if turns == oldestEvery {
+				t.Fatalf("the oldest upload had none of %d turns", turns)
+			}
+		}
+	})
+}
+
 func TestIntake_PausesForBacklog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in := NewIntake(100)
