@@ -22,6 +22,7 @@ type member struct {
 	epoch    any    // or generation
 	previous any    // the epoch before
 	owned    any    // the partitions of a consumer
+	pending  bool   // it has not yet acknowledged these partitions
 	joined   object // the last JoinGroup of a classic member that succeeded
 	leads    bool   // it is the leader of a classic group
 }
@@ -182,7 +183,7 @@ func consumerHeartbeat(g *gen) {
 	case m.id == nil || again:
 		g.changeProtocol(true)
 		g.consumerJoin(m, request, version)
-	case g.percent(25):
+	case g.percent(25) && !(m.pending && g.trial.run.Shares): // see subscription-while-revoking
 		request["SubscribedTopicNames"] = g.subscription()
 	case g.percent(80):
 		request["Topics"] = m.owned
@@ -195,8 +196,12 @@ func consumerHeartbeat(g *gen) {
 		m.id, m.instance, m.consumer, m.owned = at(answer, "MemberID"), request["InstanceID"], true, []any{}
 		g.consumers = true
 	}
+	if request["Topics"] != nil {
+		m.pending = false
+	}
 	if m.advance(at(answer, "MemberEpoch")); at(answer, "Assignment") != nil {
 		m.owned = append([]any{}, elements(answer, "Assignment", "Topics")...)
+		m.pending = true
 	}
 }
 
