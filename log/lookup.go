@@ -2,6 +2,7 @@ package log
 
 import (
 	"errors"
+	"math"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/segment"
@@ -107,24 +108,37 @@ func (t timeSearch) offsetForTime(segments []*segment.Segment, ms, start, bound 
 
 // MaxTimestamp returns the first record that has the greatest timestamp of the log. The record may be a
 // transaction marker. Both fields of the result are -1 if the log is empty, or if that record is not visible at
-// the isolation level. If the last records of the log cannot be read, MaxTimestamp returns the error of reading
-// them.
+// the isolation level. If no record has a timestamp, it returns the first one, with the timestamp -1. If the last
+// records of the log cannot be read, MaxTimestamp returns the error of reading them.
 func (l *Log) MaxTimestamp(i Isolation) (found TimeOffset, err error) {
 	if err := i.check(); err != nil {
 		return noTimeOffset, err
 	}
 	bound := l.visibleEnd(i)
 	err = l.withView(func(v *view) error {
-		found, err = timeSearch{log: l}.maxTimestamp(v.segments, l.front.LogStart(), bound)
+		found, err = timeSearch{log: l}.maxTimestamp(v.segments, l.front.LogStart())
 		return err
 	})
 	if _, e := l.checkSearch(noTimeOffset, bound, err); e != nil {
 		return noTimeOffset, e
 	}
+	if found.Offset >= bound {
+		return noTimeOffset, nil
+	}
 	return found, nil
 }
 
-func (t timeSearch) maxTimestamp(segments []*segment.Segment, start, bound int64) (TimeOffset, error) {
+// maxTimestamp returns the first record from start on with the greatest timestamp, whether it is visible or not.
+func (t timeSearch) maxTimestamp(segments []*segment.Segment, start int64) (TimeOffset, error) {
+	found, err := t.maxKnownTimestamp(segments, start)
+	if found.Offset >= 0 || err != nil {
+		return found, err
+	}
+	return t.offsetForTime(segments, batch.None, start, math.MaxInt64)
+}
+
+// maxKnownTimestamp is maxTimestamp for the records that have a timestamp.
+func (t timeSearch) maxKnownTimestamp(segments []*segment.Segment, start int64) (TimeOffset, error) {
 	best, in := int64(-1), (*segment.Segment)(nil)
 	for _, s := range segments {
 		times, err := s.Times()
@@ -141,21 +155,21 @@ func (t timeSearch) maxTimestamp(segments []*segment.Segment, start, bound int64
 	// Records before the log start do not count, so the greatest timestamp can differ
 	// from that in the index.
 	if in.Base < start {
-		return t.maxTimestampSince(segments, start, bound)
+		return t.maxTimestampSince(segments, start)
 	}
 	found, err := t.searchTime(in, start, func(*segment.Handle) int64 { return 0 }, func(at int64) bool { return at >= best })
-	if err != nil || found.Offset >= bound {
+	if err != nil {
 		return noTimeOffset, err
 	}
 	if found.Offset < 0 { // compaction has left only the header of that batch
-		return t.maxTimestampSince(segments, start, bound)
+		return t.maxTimestampSince(segments, start)
 	}
 	return found, nil
 }
 
 // maxTimestampSince scans each segment whose index has a greater timestamp than the records
 // before it, from the log start on.
-func (t timeSearch) maxTimestampSince(segments []*segment.Segment, start, bound int64) (TimeOffset, error) {
+func (t timeSearch) maxTimestampSince(segments []*segment.Segment, start int64) (TimeOffset, error) {
 	best := noTimeOffset
 	for _, s := range segments {
 		times, err := s.Times()
@@ -168,9 +182,6 @@ func (t timeSearch) maxTimestampSince(segments []*segment.Segment, start, bound 
 		if best, err = t.greatestTime(s, start, best); err != nil {
 			return noTimeOffset, err
 		}
-	}
-	if best.Offset >= bound {
-		return noTimeOffset, nil
 	}
 	return best, nil
 }

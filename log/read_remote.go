@@ -2,7 +2,6 @@ package log
 
 import (
 	"errors"
-	"math"
 
 	"github.com/oncelog/oncelog/index"
 )
@@ -64,7 +63,7 @@ func (t *tiering) LocalMaxTimestamp(bound int64, decompressedMax int) (found Tim
 	l := t.log
 	search := timeSearch{log: l, decompressedMax: decompressedMax}
 	err = l.withView(func(v *view) error {
-		found, err = search.maxTimestamp(v.segments, l.front.LogStart(), math.MaxInt64)
+		found, err = search.maxTimestamp(v.segments, l.front.LogStart())
 		return err
 	})
 	if search.exceeds(err) {

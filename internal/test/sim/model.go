@@ -193,7 +193,9 @@ func (p *partition) youngest(start, bound int64) log.TimeOffset {
 	best := log.TimeOffset{Timestamp: -1, Offset: -1}
 	for i := p.index(start); i < len(p.log); i++ {
 		for j, t := range p.log[i].times {
-			if offset := p.log[i].header.BaseOffset + int64(j); offset >= start && t > best.Timestamp && p.has(&p.log[i], offset) {
+			offset := p.log[i].header.BaseOffset + int64(j)
+			better := t > best.Timestamp || t == batch.None && best.Offset < 0
+			if better && offset >= start && p.has(&p.log[i], offset) {
 				best = log.TimeOffset{Timestamp: t, Offset: offset}
 			}
 		}

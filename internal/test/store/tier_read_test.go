@@ -239,6 +239,33 @@ func TestTierRead_SameAnswersAsLocal(t *testing.T) {
 	}
 }
 
+// TestTierRead_NoTimestamps: as in Kafka, the first record has the greatest timestamp if none has one.
+func TestTierRead_NoTimestamps(t *testing.T) {
+	k := newReadBed(t)
+	for range 40 {
+		var w batch.Builder
+		w.Reset(nil, batch.Plain)
+		w.Add(batch.None, nil, make([]byte, 200))
+		b, err := w.Finish()
+		k.must(err)
+		_, err = k.first().Append(t.Context(), b, oncelog.AppendOptions{})
+		k.must(err)
+	}
+	expect := func(offset int64) {
+		t.Helper()
+		found, err := k.first().MaxTimestamp(oncelog.ReadCommitted)
+		if found != (log.TimeOffset{Timestamp: batch.None, Offset: offset}) || err != nil {
+			t.Fatalf("found %+v (%v), want offset %d", found, err, offset)
+		}
+	}
+	expect(0)
+	k.offload()
+	expect(0)
+	_, err := k.first().DeleteRecords(t.Context(), 3)
+	k.must(err)
+	expect(3)
+}
+
 // TestTierRead_WhileSegmentsMove reads and searches while segments are uploaded and removed.
 func TestTierRead_WhileSegmentsMove(t *testing.T) {
 	k := newReadBed(t)

@@ -1,6 +1,7 @@
 package logreader
 
 import (
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/store/consumerview"
 	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/tier/fetcher"
@@ -67,6 +68,9 @@ func (r *Reader) searchRange(l *log.Log, g fetcher.Range, q Query, bound int64) 
 		return noRecord, err
 	}
 	old, err := r.fetcher.Greatest(g, max(found.Timestamp, 0))
+	if found.Timestamp < 0 && old.Offset < 0 && err == nil { // No record has a timestamp, so the first one is the result.
+		old, err = r.fetcher.First(g, batch.None)
+	}
 	if old.Offset >= 0 || err != nil {
 		return log.TimeOffset(old), err
 	}
