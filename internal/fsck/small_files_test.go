@@ -7,11 +7,14 @@ import (
 	"path"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/store/kraft"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -273,8 +276,74 @@ func TestManifest_OldCopyIsRefused(t *testing.T) {
 // A crash can come between the manifest and its revision, and a backup has no revision.
 func TestManifest_StartupRecordsTheRevision(t *testing.T) {
 	d, old := relaxed(t, oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact})
-	d.edit(datadir.RevisionFile, "1 1", "9 1")
+	d.edit(datadir.RevisionFile, `"revision":1`, `"revision":9`)
 	d.wantFrom(0)
 	d.setRootFile(datadir.ManifestFile, old)
 	d.wantOpenToFail(oncelog.ErrManifest, "old copy")
+}
+
+// configure sets the policy of the topic, and the cluster id unless that is empty.
+func (d *directory) configure(policy oncelog.TopicConfig, cluster string) {
+	s := d.open(oncelog.Options{})
+	d.ok(s.AlterTopic(d.Context(), d.tp.Topic, policy))
+	if cluster != "" {
+		d.ok(s.SetProperty(d.Context(), kraft.ClusterProperty, cluster))
+	}
+	d.ok(s.Close(d.Context()))
+}
+
+// asEarlierRelease runs do as release 0.5.0 would, which neither reads nor writes the file of the revision.
+func (d *directory) asEarlierRelease(do func()) {
+	recorded := d.rootFile(datadir.RevisionFile)
+	d.ok(d.mem.Remove(path.Join(dir, datadir.RevisionFile)))
+	do()
+	if manifest := d.rootFile(datadir.ManifestFile); bytes.Contains(manifest, []byte(datadir.RevisionProperty)) {
+		d.Fatalf("an earlier release would not write %s", manifest)
+	}
+	d.setRootFile(datadir.RevisionFile, recorded)
+}
+
+func TestManifest_RebuiltByAnEarlierRelease(t *testing.T) {
+	policy := oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}
+	lose := func(d *directory) { d.ok(d.mem.Remove(path.Join(dir, datadir.ManifestFile))) }
+	for name, rebuild := range map[string]func(d *directory, round int){
+		"repaired": func(d *directory, _ int) {
+			time.Sleep(time.Second) // A repair derives its producer ids from the time.
+			d.setRootFile(datadir.ManifestFile, []byte("junk"))
+			d.mustRepair()
+			d.configure(policy, "")
+		},
+		"lost": func(d *directory, round int) {
+			lose(d)
+			d.configure(policy, strings.Repeat("c", round)) // Only a broker sets a cluster id.
+		},
+		"lost, and the topic is created again": func(d *directory, _ int) {
+			lose(d)
+			s := d.open(oncelog.Options{SegmentBytes: 700})
+			d.ok(errors.Join(s.DeleteTopic(d.Context(), d.tp.Topic), s.CreateTopic(d.Context(), d.tp.Topic, policy)))
+			for i := range filledEnd {
+				d.put(s, fmt.Sprint(i), []byte("value"))
+			}
+			d.ok(s.Close(d.Context()))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d, old := relaxed(t, policy)
+				for round := range 2 { // The second rebuild replaces a manifest that was rebuilt itself.
+					d.asEarlierRelease(func() { rebuild(d, round) })
+					rebuilt := d.rootFile(datadir.ManifestFile)
+					d.wantFrom(0)
+
+					d.configure(oncelog.TopicConfig{}, "")
+					d.setRootFile(datadir.ManifestFile, rebuilt)
+					d.wantOpenToFail(oncelog.ErrManifest, "old copy")
+					if !strings.Contains(name, "again") { // Otherwise its policy is that of a deleted topic.
+						d.setRootFile(datadir.ManifestFile, old)
+						d.wantOpenToFail(oncelog.ErrManifest, "old copy")
+					}
+				}
+			})
+		})
+	}
 }

@@ -1,6 +1,8 @@
 package datadir
 
 import (
+	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -8,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/oncelog/oncelog/internal/store/kraft"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -16,16 +19,30 @@ import (
 // keep. A manifest therefore counts the changes of these policies in a property, which earlier releases preserve.
 // RevisionFile gets that revision once the manifest is durable, so a manifest with a lower one is an old copy.
 //
+// A manifest without the property is either from before the first such change, or an earlier release has rebuilt it
+// since. RevisionFile therefore also has some facts about the manifest that only a rebuild changes.
+//
 // A cluster node needs neither, because its manifest has the index of a Raft entry.
 const (
 	// RevisionFile has the highest revision that the manifest has had.
 	RevisionFile = "oncelog.revision"
-	// revisionFormat has a version, and the revision twice, which shows damage.
-	revisionFormat   = "0\n%d %d\n"
-	revisionBytesMax = 64
 	// RevisionProperty is the property of the manifest that has its revision.
 	RevisionProperty = "manifest.revision"
 )
+
+// revisionRecord is the content of RevisionFile. It describes the manifest at the time when it got its revision.
+type revisionRecord struct {
+	Revision        int64  `json:"revision"`
+	Cluster         string `json:"cluster_id"`
+	FirstProducerID int64  `json:"first_producer_id"`
+	// Foreign has Topic.Foreign for every topic, by topicKey.
+	Foreign map[string]bool `json:"foreign"`
+}
+
+func topicKey(t Topic) string { return t.Name + " " + encodeID(t.ID) }
+
+// errRevisionDamaged is the error of a RevisionFile that does not match its checksum.
+var errRevisionDamaged = errors.New("the checksum does not match")
 
 // cleanupPolicy has the parts of a configuration that decide which records a topic keeps. The zero value keeps all.
 func cleanupPolicy(c *TopicConfig) TopicConfig {
@@ -69,39 +86,84 @@ func (m *Manifest) RecordRevision(fsys vfs.FS, dir string) error {
 		return nil
 	}
 	recorded, err := readRevision(fsys, dir)
-	if err != nil || recorded >= n {
+	if err != nil || recorded.Revision >= n {
 		return err
 	}
-	return vfs.Replace(fsys, filepath.Join(dir, RevisionFile), fmt.Appendf(nil, revisionFormat, n, n))
+	record := revisionRecord{Revision: n, Cluster: m.Properties[kraft.ClusterProperty], FirstProducerID: m.IDs.First, Foreign: map[string]bool{}}
+	for _, t := range m.Topics {
+		record.Foreign[topicKey(t)] = t.Foreign
+	}
+	body, err := json.Marshal(record)
+	if err != nil {
+		return err
+	}
+	body = append(body, '\n')
+	return vfs.Replace(fsys, filepath.Join(dir, RevisionFile), append([]byte(checksum(body)+"\n"), body...))
 }
 
-// readRevision returns the revision in RevisionFile, or 0 if the file is missing or damaged.
-func readRevision(fsys vfs.FS, dir string) (n int64, err error) {
-	b, err := vfs.ReadFile(fsys, filepath.Join(dir, RevisionFile), revisionBytesMax)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, vfs.ErrTooLarge) {
-		return 0, nil
+// CheckRevision returns the flaw of RevisionFile if that file is damaged.
+func CheckRevision(fsys vfs.FS, dir string) error {
+	_, err := decodeRevisionFile(fsys, dir)
+	if errors.Is(err, errRevisionDamaged) {
+		return err
 	}
-	if err != nil {
-		return 0, err
+	return nil // ReadManifest returns the other errors.
+}
+
+// readRevision returns the content of RevisionFile, or the zero value if the file is missing or damaged.
+func readRevision(fsys vfs.FS, dir string) (revisionRecord, error) {
+	record, err := decodeRevisionFile(fsys, dir)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errRevisionDamaged) {
+		return revisionRecord{}, nil
 	}
-	_, err = fmt.Sscanf(string(b), "0\n%d", &n)
-	if err != nil || string(b) != fmt.Sprintf(revisionFormat, n, n) {
-		return 0, nil
+	return record, err
+}
+
+func decodeRevisionFile(fsys vfs.FS, dir string) (record revisionRecord, err error) {
+	content, err := vfs.ReadFile(fsys, filepath.Join(dir, RevisionFile), RootFileMax)
+	if err != nil && !errors.Is(err, vfs.ErrTooLarge) {
+		return record, err
 	}
-	return n, nil
+	sum, body, _ := bytes.Cut(content, []byte("\n"))
+	if string(sum) != checksum(body) || json.Unmarshal(body, &record) != nil {
+		return revisionRecord{}, errRevisionDamaged
+	}
+	return record, nil
+}
+
+// precedes reports whether the record was written before the policies of a manifest without a revision were set.
+//
+// A rebuilt manifest has found all topics in the directory, and a topic that was found never counts as created
+// again. If all recorded topics were found already, the rebuild shows in the identifiers instead: a repair
+// reserves higher producer ids, and a broker chooses a new cluster id.
+func (r *revisionRecord) precedes(m *Manifest) bool {
+	removesRecorded := false
+	for _, t := range m.Topics {
+		wasForeign, isRecorded := r.Foreign[topicKey(t)]
+		if isRecorded && t.Foreign != wasForeign {
+			return t.Foreign
+		}
+		removesRecorded = removesRecorded || (isRecorded && t.removesRecords())
+	}
+	if !removesRecorded { // The policies are those of later topics, or of deleted ones.
+		return true
+	}
+	cluster := m.Properties[kraft.ClusterProperty]
+	return m.IDs.First > r.FirstProducerID || (cluster != "" && cluster != r.Cluster)
 }
 
 // atRevision returns an error if the manifest is older than the recorded revision, and could remove records. One that
-// removes none, as after a repair, continues at that revision.
-func (m *Manifest) atRevision(recorded int64, dir string) (*Manifest, error) {
-	if m.IsMember() || m.revision() >= recorded {
+// removes none or was rebuilt continues at that revision.
+func (m *Manifest) atRevision(recorded revisionRecord, dir string) (*Manifest, error) {
+	if m.IsMember() || m.revision() >= recorded.Revision {
 		return m, nil
 	}
-	if !slices.ContainsFunc(m.Topics, Topic.removesRecords) {
-		return m.withRevision(recorded), nil
+	isRebuilt := m.revision() == 0 && recorded.precedes(m)
+	if isRebuilt || !slices.ContainsFunc(m.Topics, Topic.removesRecords) {
+		return m.withRevision(recorded.Revision), nil
 	}
 	return nil, &storage.ManifestError{File: filepath.Join(dir, ManifestFile), Reason: fmt.Sprintf(
 		"it is an old copy, whose retention and cleanup policies could delete records that the current ones keep. "+
 			"Put the current file back, or run 'oncelog repair' to continue without configurations, users and ACLs. "+
-			"To apply its policies anyway, or if release 0.5.0 or an earlier one has used it since it was rebuilt, remove %s", filepath.Join(dir, RevisionFile))}
+			"To apply its policies anyway, remove %s", filepath.Join(dir, RevisionFile))}
 }
