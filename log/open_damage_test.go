@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/partition/logdir"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -60,6 +61,59 @@ func TestOpen_OnFullDisk(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Another program takes every free block before each step.
+func TestOpen_OnFullDiskThatCopiesOnWrite(t *testing.T) {
+	for name, end := range map[string]func(*lone, *Log){
+		"close": func(t *lone, l *Log) { _, _ = l.Close(t.Context()) }, // It may find no space.
+		"kill":  func(t *lone, _ *Log) { t.mem = t.mem.KillClone() },
+		"power loss": func(t *lone, l *Log) {
+			t.ok(l.Sync(t.Context()))
+			t.losePower()
+		},
+	} {
+		for _, durability := range []Durability{DurabilityFsync, DurabilityOS} {
+			t.Run(name+" "+durability.String(), func(t *testing.T) {
+				eachOpener(t, func(t *lone) {
+					t.config.Durability = durability
+					t.mem.SetCopyOnWrite(true)
+					fillDisk := func() { t.mem.SetCapacity(t.mem.Used()) }
+					l := t.fill(t.open(), 65)
+					for _, start := range []int64{0, 3, 33, 52} {
+						fillDisk()
+						t.delete(l, start)
+						if first := slices.Collect(l.Segments())[0].Base; first != start/10*10 {
+							t.Errorf("the first segment begins at %d, and the log at %d", first, start)
+						}
+						fillDisk()
+						end(t, l)
+						fillDisk()
+						l = t.want(t.open(), start, 65)
+					}
+					t.mem.SetCapacity(0)
+					t.close(t.fill(l, 70))
+					t.ok(t.want(t.open(), 52, 70).Check(t.Context()))
+				})
+			})
+		}
+	}
+}
+
+func TestLoad_CallerWithPointsFreesTheSpare(t *testing.T) {
+	eachOpener(t, func(t *lone) {
+		t.mem.SetCopyOnWrite(true)
+		points := t.close(t.fill(t.open(), 5))
+		if t.files()[logdir.SpareName] == "" {
+			t.Fatal("the closed log reserves no space")
+		}
+		l, err := loadAndRecover("d", Options{FS: t.mem, Config: t.config, Points: points})
+		t.ok(err)
+		t.close(l)
+		if _, found := t.files()[logdir.SpareName]; found {
+			t.Error("the file is still there")
+		}
+	})
 }
 
 func TestOpen_DamageIsReportedAndNotCutOff(t *testing.T) {

@@ -68,6 +68,7 @@ func (l *Log) recover(ctx context.Context) (Recovery, error) {
 	}
 	l.loader = nil // the plan is valid only once, because the files change
 	r, err := p.recover(ctx)
+	l.regainSpare()
 	if err != nil { // The caller may load the log again without closing this one.
 		l.advance.end()
 		err = errors.Join(err, l.alone.release())
@@ -98,6 +99,7 @@ func (p *loader) recover(ctx context.Context) (Recovery, error) {
 	p.checkIdle()
 	l.opening.behind = p.pace == deferData
 	steps := []func() error{
+		p.openSpare,
 		p.writePieces,
 		p.finishSwaps,
 		func() error { return p.applyCuts(&r) },

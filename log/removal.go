@@ -65,7 +65,7 @@ func (r *removal) below(offset int64) error {
 		if n == 0 || l.keepsFiles() {
 			return nil
 		}
-		if err := l.o.Workers.withReserve(func() error { return r.ensureSnapshot(n) }); err != nil && !errors.Is(err, ErrNoSpace) {
+		if err := l.withReserve(func() error { return r.ensureSnapshot(n) }); err != nil && !errors.Is(err, ErrNoSpace) {
 			return err
 		}
 		// Without room for a new snapshot those go that need none, and make room

@@ -174,9 +174,9 @@ func (l *Log) syncAll(ctx context.Context) error {
 		return l.o.Workers.withReserve(func() error { _, err := l.checkpoint(ctx); return err })
 	}
 	// The records may be all that has the leader epochs.
-	err = l.o.Workers.withReserve(func() error { return l.epochs.Write(l.o.FS, l.o.Dir) })
+	err = l.withReserve(func() error { return l.epochs.Write(l.o.FS, l.o.Dir) })
 	if err != nil && !errors.Is(err, ErrNoSpace) {
 		return err
 	}
-	return l.o.Workers.withReserve(l.flush)
+	return l.withReserve(l.flush)
 }

@@ -81,6 +81,9 @@ func (l *Log) shortage() error {
 	if w := l.o.Workers; w != nil && w.room.IsShort() {
 		return errShort
 	}
+	if l.alone.spare.Load().IsReleased() {
+		return errShort
+	}
 	return nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"weak"
 
 	"github.com/oncelog/oncelog/batch"
@@ -31,6 +32,8 @@ type standalone struct {
 	stop         func()             // ends the goroutines that Open has started; may be nil
 
 	taken *logdir.Lock // lock, also after its release; it is set before the log is opened, and needs no mutex
+
+	spare atomic.Pointer[logdir.Spare] // set by recovery; nil unless the log reserves space itself
 }
 
 // isInStore reports whether a store describes the log, and has therefore locked the directory around it.
@@ -272,6 +275,7 @@ func (s *standalone) release() error {
 	if s.stop != nil {
 		s.stop()
 	}
+	s.spare.Load().Close()
 	lock := s.lock
 	if lock == nil {
 		return nil

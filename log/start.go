@@ -69,6 +69,9 @@ func (p startPass) run(ctx context.Context, logs []*Log) []startMove {
 		moves, waiting = p.prepare(ctx, all, waiting, limit)
 		p.complete(ctx, moves)
 	}
+	for _, l := range logs {
+		l.regainSpare()
+	}
 	return all
 }
 
@@ -199,7 +202,7 @@ func (m *startMove) enter(ctx context.Context, shared sharedCheckpoints) error {
 		shared.Set(l.o.Partition, m.points)
 		return nil
 	}
-	if err := l.record(ctx, m.points); err != nil {
+	if err := l.withSpare(func() error { return l.record(ctx, m.points) }); err != nil {
 		return m.withdraw(err)
 	}
 	return nil

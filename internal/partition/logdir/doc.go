@@ -1,12 +1,13 @@
 // Package logdir has the files that protect the directory of a log which is used without a store.
 //
 // A store locks its whole data directory, and records the points of all partitions in Kafka's checkpoint
-// files at the root. A log on its own has no root, so it keeps two files next to its segments:
+// files at the root. A log on its own has no root, so it keeps these files next to its segments:
 //
 //	oncelog.lock     locked by the one writer, and removed when that writer closes the log
 //	oncelog.points   the log start, the recovery point and the high watermark
+//	oncelog.spare    space for a full disk, only on a file system that copies on write
 //
-// Kafka and earlier releases ignore both files.
+// Kafka and earlier releases ignore these files.
 //
 // # A log and a store exclude each other
 //

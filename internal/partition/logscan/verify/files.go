@@ -72,7 +72,7 @@ func fileText(e fs.DirEntry) string {
 		return "left over; opening the log removes it"
 	case ours, name == segment.RewrittenName, name == segment.ProgressName, name == checkpoint.LeaderEpochFile, name == checkpoint.PartitionMetadataFile:
 		return ""
-	case name == logdir.PointsName, name == logdir.LockName:
+	case name == logdir.PointsName, name == logdir.LockName, name == logdir.SpareName:
 		return ""
 	case name == logdir.PointsName+".tmp", name == segment.RewrittenName+".tmp", name == segment.ProgressName+".tmp", name == checkpoint.LeaderEpochFile+".tmp", name == checkpoint.PartitionMetadataFile+".tmp", strings.HasSuffix(name, "index.tmp"), strings.HasSuffix(name, ".snapshot.tmp"):
 		return "an unfinished write; it is never read"
