@@ -2,7 +2,6 @@ package vfs
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"path/filepath"
@@ -24,6 +23,8 @@ type heldDir struct {
 	path, lockPath string
 	self, lock     Identity
 }
+
+var errMoved = errors.New("the directory was moved, removed or taken over while it was open: close it, and open it where it is now")
 
 // NewAnchor returns an Anchor that checks nothing before Hold.
 func NewAnchor(fsys FS) *Anchor { return &Anchor{Wrapper: Wrapper{fsys}} }
@@ -64,7 +65,7 @@ func (a *Anchor) check() error {
 		info, err = a.FS.Stat(d.path)
 	}
 	if errors.Is(err, fs.ErrNotExist) || err == nil && IdentityOf(info) != want {
-		return fmt.Errorf("%s was moved, removed or taken over while it was open: close it, and open it where it is now", d.path)
+		return &fs.PathError{Op: "use", Path: d.path, Err: errMoved}
 	}
 	return err
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/log/bucket"
 )
@@ -79,6 +80,9 @@ func TestMovedStore_LeavesSuccessorAlone(t *testing.T) {
 			} {
 				if err == nil {
 					t.Errorf("%s of the old store succeeds", call)
+				}
+				if code := errorcode.Of(err); code == errorcode.Unknown {
+					t.Errorf("%s has no Kafka error code for %v", call, err)
 				}
 			}
 			if !maps.Equal(contentsBelow(t, dir), before) {
