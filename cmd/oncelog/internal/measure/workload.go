@@ -309,6 +309,9 @@ func newBenchWorkloadCommand(w benchWorkload) *cobra.Command {
 
 // runWorkload measures a workload for each combination of a series, after it has checked all of them.
 func (r *benchRun) runWorkload(cmd *cobra.Command, series *ui.Series) error {
+	if err := checkCounts(cmd.Flags()); err != nil {
+		return ui.UsageError(cmd, err)
+	}
 	var estimate bench.Estimate
 	err := series.Each(func([]ui.Choice) error {
 		c, err := r.config.Normalize()
@@ -341,6 +344,16 @@ func (r *benchRun) runWorkload(cmd *cobra.Command, series *ui.Series) error {
 		})
 		return all, err
 	})
+}
+
+// checkCounts refuses a count of 0, which package bench would replace with its default.
+func checkCounts(flags *pflag.FlagSet) error {
+	for _, name := range []string{"writers", "readers", "producers", "partitions", "groups", "batch", "transactions", "records", "keys", "written", "rounds"} {
+		if flags.Changed(name) && flags.Lookup(name).Value.String() == "0" {
+			return fmt.Errorf("--%s is 0, want at least 1; omit the flag to get its default", name)
+		}
+	}
+	return nil
 }
 
 // addPoint notes the main result for one combination of a series, and makes the rows of its report name it.
