@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -12,10 +13,12 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/fsck"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/store/kraft"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log"
 )
 
 // These tests give the small files at the root contents that are wrong, but well-formed.
@@ -346,4 +349,26 @@ func TestManifest_RebuiltByAnEarlierRelease(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestVerify_WarnsOfDamagedRevisionAndReceipt(t *testing.T) {
+	d, _ := relaxed(t, oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact})
+	d.setRootFile(datadir.ReceiptFile, []byte("00c0ffee00c0ffee 12-0badcafe\n"))
+	wantWarnings := func(want ...string) {
+		t.Helper()
+		var names []string
+		v := fsck.Verifier{FS: d.mem, Dir: dir, Found: func(_ string, f log.Finding) {
+			if f.Severity == log.SeverityWarning {
+				names = append(names, path.Base(f.File))
+			}
+		}}
+		v.ReadRoot()
+		if !slices.Equal(names, want) {
+			t.Errorf("verify warns of %v, want %v", names, want)
+		}
+	}
+	wantWarnings()
+	d.edit(datadir.RevisionFile, `"revision":1`, `"revision":0`)
+	d.edit(datadir.ReceiptFile, "12-", "1x-")
+	wantWarnings(datadir.RevisionFile, datadir.ReceiptFile)
 }

@@ -74,12 +74,23 @@ func (v *Verifier) ReadRoot() {
 			}
 		}
 	}
+	v.checkHints()
 	if v.root = d; d.Flaws.Of(datadir.ManifestFile) == nil {
 		v.readRecovery()
 	}
 	// If the directory cannot be listed, the manifest alone describes the topics.
 	if dirs, _, err := d.List(datadir.ListOptions{Live: true}); err == nil {
 		d.Manifest, _ = datadir.Resolve(d.Manifest, dirs, d.Own)
+	}
+}
+
+// checkHints reports damage to the files that the store treats as missing if they are damaged.
+func (v *Verifier) checkHints() {
+	if err := datadir.CheckRevision(v.FS, v.Dir); err != nil {
+		v.Note(storage.SeverityWarning, datadir.RevisionFile, "%v; an old copy of the manifest is accepted until the next startup writes the file again", err)
+	}
+	if err := datadir.CheckReceipt(v.FS, v.Dir); err != nil {
+		v.Note(storage.SeverityWarning, datadir.ReceiptFile, "%v; the store may continue under a new id in its bucket", err)
 	}
 }
 
