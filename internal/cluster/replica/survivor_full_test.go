@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
@@ -56,19 +57,25 @@ func (n *node) wantWholeOrTorn(when string, states ...map[string]string) {
 	want(false, "%s: the store is of no instant, and the detach does not say so: %q", when, differences)
 }
 
+// spreadNodes leaves three nodes at three instants. The second one is stopped at the earliest, and the third one has
+// missed only the last step of the leader. It returns the files of the stopped node, and the states from old to new.
+func (c *cluster) spreadNodes(last func(*shop)) (files *vfs.Mem, states []map[string]string) {
+	h := c.openShop()
+	stopped, lagging := c.nodes[1].catchUp(), c.nodes[2]
+	before := state(stopped.store())
+	stopped.stop()
+	h.changeEverything()
+	lagged := state(lagging.catchUp().store())
+	last(h)
+	return stopped.mem, []map[string]string{before, lagged, state(h.store)}
+}
+
 // The disk is full for a while when a copy from the leader begins. The leader is lost during that copy. The node is
 // restarted, and tries to copy from a follower that lags.
 func TestSurvivor_FullDiskWhenCopyBegins(t *testing.T) {
 	run(t, 3, func(c *cluster) {
-		h := c.openShop()
-		leader, n, lagging := c.nodes[0], c.nodes[1].catchUp(), c.nodes[2]
-		before := state(n.store())
-		n.stop()
-		files := n.mem
-		h.changeEverything()
-		lagged := state(lagging.catchUp().store())
-		h.sell(2)
-		states := []map[string]string{before, lagged, state(h.store)}
+		files, states := c.spreadNodes(func(h *shop) { h.sell(2) })
+		leader, n, lagging := c.nodes[0], c.nodes[1], c.nodes[2]
 		for _, count := range []int{1, 2, 3, 5} {
 			for op := 0; ; op++ {
 				when := fmt.Sprintf("%d failures after %d operations", count, op)

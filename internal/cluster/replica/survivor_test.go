@@ -397,15 +397,8 @@ func TestSurvivor_AfterDowngrade(t *testing.T) {
 // have brought it to the instant of the first source. That also holds if the disk had no space for the goal.
 func TestSurvivor_CopyFromEarlierSource(t *testing.T) {
 	run(t, 3, func(c *cluster) {
-		h := c.openShop()
-		leader, n, lagging := c.nodes[0], c.nodes[1].catchUp(), c.nodes[2]
-		before := state(n.store())
-		n.stop()
-		files := n.mem
-		h.changeEverything()
-		lagged := state(lagging.catchUp().store())
-		h.changeEverything()
-		states := []map[string]string{before, lagged, state(h.store)}
+		files, states := c.spreadNodes((*shop).changeEverything)
+		leader, n, lagging := c.nodes[0], c.nodes[1], c.nodes[2]
 		copyEarlier := func(p Peer) error {
 			_, err := n.CopyEarlier(ctx, p)
 			return err
@@ -435,7 +428,7 @@ func TestSurvivor_CopyFromEarlierSource(t *testing.T) {
 				check(from(lagging, copyEarlier))
 				n.wantWholeOrTorn(when, states...)
 				must(n.catchUp().Checkpoint(ctx))
-				wantEqual(n.store(), h.store)
+				wantEqual(n.store(), leader.store())
 				n.stop()
 				torn := n.detachAlone()
 				want(len(torn) == 0, "%s: the store is still torn: %q", when, torn)
