@@ -177,17 +177,7 @@ func (k *keeper) pullFrom(node int32, index uint64, got func(int), do func(conte
 func (k *keeper) copyStore(index uint64) {
 	k.endRole()
 	k.setState(StateOpening)
-	err := k.overtakeLog(func() error {
-		err := k.pull("the store", index, func(ctx context.Context, p replica.Peer) error {
-			_, err := k.store.Copy(ctx, p)
-			return err
-		})
-		offer, blocks := k.blocksLeader()
-		if err == nil || k.store.Err() != nil || k.keeping.Err() != nil || !blocks {
-			return err
-		}
-		return k.copyEarlier(offer)
-	})
+	err := k.overtakeLog(func() error { return k.pullStore(index) })
 	if err != nil {
 		k.setState(StateOpening)
 		k.pause(fmt.Sprintf("a copy of the store: %v", err))
@@ -197,14 +187,29 @@ func (k *keeper) copyStore(index uint64) {
 	k.setState(StateOpening)
 }
 
-// copyEarlier copies the store from a source that may be behind the goal. If no source can become good enough
-// without a commit, the node takes the leader's offer first, and copies afterwards.
-func (k *keeper) copyEarlier(offer uint64) error {
-	err := k.pull("the store as far as the leader knows it", offer, func(ctx context.Context, p replica.Peer) error {
-		_, err := k.store.CopyEarlier(ctx, p)
+// pullStore makes one attempt at a copy. A leader that cannot commit without this node must not wait for a better
+// source, so the node then accepts one that is behind its goal. If it has to refuse that too, or lacks the space, it
+// takes the leader's offer first, and copies afterwards.
+func (k *keeper) pullStore(index uint64) error {
+	isStuck := false // It covers all sources, because pull returns only the error of the last one.
+	pull := func(what string, index uint64, copyFrom func(context.Context, replica.Peer) (uint64, error)) error {
+		isStuck = false
+		return k.pull(what, index, func(ctx context.Context, p replica.Peer) error {
+			_, err := copyFrom(ctx, p)
+			isStuck = isStuck || errors.Is(err, replica.ErrBehind) || errors.Is(err, replica.ErrFull)
+			return err
+		})
+	}
+	err := pull("the store", index, k.store.Copy)
+	offer, blocks := k.blocksLeader()
+	if err == nil || k.keeping.Err() != nil || !blocks {
 		return err
-	})
-	if _, blocks := k.blocksLeader(); blocks && errors.Is(err, replica.ErrBehind) {
+	}
+	if k.store.Err() == nil {
+		err = pull("the store as far as the leader knows it", offer, k.store.CopyEarlier)
+		_, blocks = k.blocksLeader()
+	}
+	if err != nil && isStuck && blocks {
 		k.inLoop(k.keeping, func(l *loop) { l.takeOfferBeforeCopy(offer) })
 	}
 	return err

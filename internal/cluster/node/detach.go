@@ -209,6 +209,12 @@ func (d *detachment) applyLog(ctx context.Context, r *replica.Replica) error {
 	}
 	_, last := d.log.Bounds()
 	d.Term, d.Commit = max(d.Term, last.Term), max(d.log.Progress().Commit, r.Applied())
+	// The node may have taken an offer before its copy. Only the node file shows that until the next log has begun.
+	origin := d.state.OriginIndex
+	lacksOrigin := origin > r.Applied() && !d.state.Founds && !r.NeedsCopy() // An incomplete store reports itself.
+	if d.Lost == nil && lacksOrigin {
+		d.Lost = fmt.Errorf("the node has given up the entries %d to %d for a copy that it has not finished", r.Applied()+1, origin)
+	}
 	end := last.Index
 	if int64(last.Term) < int64(r.LastEpoch()) { // A copy has brought a later term, which may have replaced the other entries.
 		end = min(end, d.Commit)

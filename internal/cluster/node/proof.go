@@ -1,7 +1,6 @@
 package node
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
@@ -30,18 +29,20 @@ func (l *loop) checkLength(stored uint64) error {
 func (k *keeper) overtakeLog(do func() error) error {
 	k.hold(func(h *holding) { h.overtakes = true })
 	defer k.hold(func(h *holding) { h.overtakes = false })
-	recorded := false
+	saveErr := ErrClosed
 	ran := k.inLoop(k.keeping, func(l *loop) {
 		l.guard(func() error {
 			l.state.StoreTracked = !l.state.MayBeTorn()
 			l.state.StoreAhead = true
-			err := l.save()
-			recorded = err == nil
-			return err
+			saveErr = l.save()
+			return saveErr
 		})
 	})
-	if !ran || !recorded {
-		return errors.New("the node file could not be saved")
+	if !ran {
+		return k.keeping.Err()
+	}
+	if saveErr != nil {
+		return saveErr
 	}
 	if err := do(); err != nil {
 		return err

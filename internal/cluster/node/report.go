@@ -227,7 +227,7 @@ func (l *loop) awaited(s *Status, own *protocol.Greeting, h holding) string {
 	members := l.contacts.newest
 	me, listed := members.ByNode(l.o.Node)
 	switch {
-	case l.raft == nil && l.now.Before(l.resumeAt):
+	case l.raft == nil && l.now.Before(l.resumeAt.Add(noRoomPause)): // also during the next attempt
 		return l.lacks
 	case l.preparation != nil:
 		return "its disk, to prepare its directory"
@@ -271,7 +271,7 @@ func (l *loop) lastResort() string {
 	return "; if a majority is lost for good, run `oncelog cluster detach` on the node with the longest log"
 }
 
-// absences lists the members that cannot vote now, and why.
+// absences lists the members that may not vote or store entries now, and why.
 func (l *loop) absences(members protocol.Members) string {
 	var reasons []string
 	for _, m := range members.List {
@@ -281,6 +281,8 @@ func (l *loop) absences(members protocol.Members) string {
 			}
 		} else if g := l.replicaOf(m); g == nil {
 			reasons = append(reasons, l.absence(m))
+		} else if l.isLow(g.FreeBytes) {
+			reasons = append(reasons, fmt.Sprintf("node %d at %s: its disk is nearly full", m.Node, m.Address))
 		} else if g.State == StateCopying {
 			reasons = append(reasons, fmt.Sprintf("node %d at %s: it copies the store", m.Node, m.Address))
 		}

@@ -36,7 +36,7 @@ func (r *Replica) Source() *Source { return r.member.Source() }
 //
 // After an error or a crash, what was copied is kept: check Err, and call Copy again.
 //
-// Errors: ErrBehind, ErrOtherCluster, those of the peer and of the file system.
+// Errors: ErrBehind, ErrFull, ErrOtherCluster, those of the peer and of the file system.
 func (r *Replica) Copy(ctx context.Context, p Peer) (index uint64, err error) {
 	if index, err = r.member.Copy(ctx, p); err != nil {
 		return 0, err

@@ -21,6 +21,8 @@ import (
 var (
 	// ErrBehind: the source has applied fewer entries than the target.
 	ErrBehind = errors.New("catalog: the source of the copy is behind")
+	// ErrFull: the disk of the target had no space.
+	ErrFull = errors.New("catalog: the disk has no space for the copy")
 	// ErrOtherCluster: a directory or a source belongs to another cluster.
 	ErrOtherCluster = errors.New("catalog: another cluster")
 )
@@ -56,10 +58,10 @@ func (t *target) goal() *datadir.Goal {
 }
 
 // freeIfFull returns the error of an attempt. If that has found no space, it gives up the rollback point, so that
-// the next attempt can delete first.
+// the next attempt can delete first, and the error is an ErrFull.
 func (t *target) freeIfFull(err error) error {
-	if isFull(err) || isFull(t.cause) {
-		return errors.Join(err, t.DropRollbackPoint())
+	if err != nil && (isFull(err) || isFull(t.cause)) {
+		return errors.Join(fmt.Errorf("%w: %w", ErrFull, err), t.DropRollbackPoint())
 	}
 	return err
 }

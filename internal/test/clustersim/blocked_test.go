@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/cluster/node"
+	"github.com/oncelog/oncelog/internal/cluster/replica"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -78,25 +79,49 @@ func TestBlockedLeader_IsLostBeforeCopy(t *testing.T) {
 	})
 }
 
+// repairFromLostLeader leaves a stopped node that needs a copy, and a running one that has replaced a partition by
+// that of the leader, but lacks its last commit.
+func repairFromLostLeader(w *world) (m *model, writer *producer, other, away *machine) {
+	m, away = absence(w)
+	writer = m.newProducer("last writer")
+	lost, other := w.leader(), w.followers()[0].machine
+	writer.writeSome(1)
+	other.process.kill()
+	w.drops = func(from *process, _ string, _ []byte) bool { return from == lost }
+	p := w.boot(other)
+	w.await(time.Minute, "the node follows", func() bool { return p.node.Role() != nil })
+	p.failRead(events[1])
+	w.await(time.Minute, "the partition is replaced", func() bool { return p.node.Status().Heals > 0 })
+	lost.kill()
+	w.drops = nil
+	return m, writer, other, away
+}
+
+// The node has given up its Raft log for the offer, and finds no space for the next one. Then it is the last node.
+func TestBlockedLeader_DetachWithoutLog(t *testing.T) {
+	play(t, func(w *world) {
+		_, _, _, away := repairFromLostLeader(w)
+		p := w.boot(away)
+		p.refuseWrites(func(name string) bool {
+			return strings.Contains(name, replica.LogDir) && away.saw(node.EventCopy, takesEntriesFirst)
+		})
+		w.await(time.Minute, "the node lacks space", func() bool { return away.saw(node.EventFull, "space") })
+		p.kill()
+		found, err := node.Detach(ctx, dir, w.storeOptions(away.files))
+		if w.must(err); found.Lost == nil || len(found.Torn) == 0 {
+			w.fail("the detach has found %+v, want lost entries and a torn store", found)
+		}
+	})
+}
+
 // The new leader has replaced a partition by that of the lost one, so its own store is not as of one instant.
 func TestBlockedLeader_HasRepairedPartition(t *testing.T) {
 	for name, restarts := range map[string]bool{"running": false, "restarted": true} {
 		t.Run(name, func(t *testing.T) {
 			play(t, func(w *world) {
-				m, away := absence(w)
-				writer := m.newProducer("last writer")
-				lost, other := w.leader(), w.followers()[0].machine
-				writer.writeSome(1)
-				other.process.kill()
-				w.drops = func(from *process, _ string, _ []byte) bool { return from == lost }
-				p := w.boot(other)
-				w.await(time.Minute, "the node follows", func() bool { return p.node.Role() != nil })
-				p.failRead(events[1])
-				w.await(time.Minute, "the partition is replaced", func() bool { return p.node.Status().Heals > 0 })
-				lost.kill()
-				w.drops = nil
+				m, writer, other, away := repairFromLostLeader(w)
 				if restarts {
-					p.cutPower()
+					other.process.cutPower()
 					w.boot(other)
 				}
 				w.boot(away)
