@@ -17,6 +17,7 @@ import (
 type plainStore struct {
 	topics   int
 	epochMax int32
+	checked  bool // see preparation
 }
 
 const (

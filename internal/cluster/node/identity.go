@@ -65,7 +65,7 @@ func newLoop(n *Node) (*loop, error) {
 	switch {
 	case lost != nil && !survey.Member:
 		l.state = nodefile.State{Node: n.o.Node, Replica: l.newReplica()}
-		l.plain = plainStore{survey.Topics, survey.EpochMax}
+		l.plain = plainStore{topics: survey.Topics, epochMax: survey.EpochMax}
 	case lost != nil:
 		l.state.Founding = survey.Cluster
 		err = l.dropReplica(lost)

@@ -145,6 +145,7 @@ func (l *loop) yieldIfUnsound() {
 	}
 	l.yieldAfterRefusal()
 	l.yieldToRepair()
+	l.warnOfSoleDamage()
 }
 
 func (l *loop) moveHandover() {

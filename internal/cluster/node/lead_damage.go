@@ -1,6 +1,7 @@
 package node
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
@@ -29,6 +30,31 @@ func (l *loop) yieldToRepair() {
 			l.handover.standIn = true
 			return
 		}
+	}
+}
+
+// warnOfSoleDamage warns if the only voter has damage that the other nodes have failed to copy. None of them gets a
+// vote then, and only the operator may give up the records.
+func (l *loop) warnOfSoleDamage() {
+	voters, _ := l.state.Members.Replicas()
+	_, h := l.shared()
+	if len(voters) > 1 || h.damaged == 0 {
+		return
+	}
+	lacking := 0
+	for _, m := range l.Status().Members {
+		if m.Node == l.o.Node || !m.Alive {
+			continue
+		}
+		if m.Damaged == 0 { // It may have the records, or may still be copying.
+			return
+		}
+		lacking++
+	}
+	if lacking > 0 {
+		l.warn(EventDamage, fmt.Sprintf("node %d is the only voter, and no other node gets a vote, because none can copy its damaged partitions. "+
+			"If that lasts with all nodes running, stop them, run 'oncelog cluster detach' and 'oncelog repair' on node %[1]d, "+
+			"and start a new cluster from it", l.o.Node))
 	}
 }
 

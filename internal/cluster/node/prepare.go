@@ -3,9 +3,13 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
+	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/cluster/nodefile"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
+	"github.com/oncelog/oncelog/internal/cluster/replica"
+	"github.com/oncelog/oncelog/internal/store/datadir"
 )
 
 // preparation is the task that creates and deletes files before Raft can start: the node file, those that
@@ -16,6 +20,20 @@ type preparation struct {
 	n        *Node
 	state    nodefile.State
 	enrolled bool // until then the task saves the node file, and the loop does not
+	checked  bool // the other nodes can copy the founder's store
+
+	checking atomic.Pointer[checkProgress] // nil unless that check is reading; the loop reads it at any time
+}
+
+// checkProgress is how much of its store a founder has read.
+type checkProgress struct{ percent, totalBytes int64 }
+
+// awaited returns what the node waits for during the preparation.
+func (p *preparation) awaited() string {
+	if c := p.checking.Load(); c != nil {
+		return fmt.Sprintf("a check of its records, before it founds the cluster: %d%% of %d bytes are read", c.percent, c.totalBytes)
+	}
+	return "its disk, to prepare its directory"
 }
 
 // resume starts Raft, or the preparation that it needs first.
@@ -31,7 +49,7 @@ func (l *loop) resume() error {
 			return err
 		}
 	}
-	p := &preparation{outcome: newOutcome(), n: l.Node, state: l.state, enrolled: l.enrolled}
+	p := &preparation{outcome: newOutcome(), n: l.Node, state: l.state, enrolled: l.enrolled, checked: l.plain.checked}
 	l.preparation = p
 	l.tasks.start(func() { // run waits for it
 		p.finish(p.run())
@@ -47,6 +65,7 @@ func (l *loop) finishPreparation() error {
 		return nil
 	}
 	l.preparation, l.enrolled, l.state.Founds = nil, p.enrolled, p.state.Founds
+	l.plain.checked = p.checked
 	if l.touch(); p.err != nil {
 		return p.err
 	}
@@ -60,6 +79,9 @@ func (l *loop) finishPreparation() error {
 
 func (p *preparation) run() error {
 	if !p.enrolled {
+		if err := p.checkFounder(); err != nil { // first, so that a crash during the check leaves a plain store
+			return raftlog.OrNoRoom(err)
+		}
 		if err := p.n.saveState(p.state); err != nil { // the state may be in memory or in the page cache only
 			return err
 		}
@@ -74,6 +96,35 @@ func (p *preparation) run() error {
 	return p.n.log.Prepare()
 }
 
+// checkFounder reads the whole store of a founder, because a node that cannot copy one partition never gets a vote.
+// A cluster of one node needs no copy.
+func (p *preparation) checkFounder() error {
+	if !p.state.Founds || p.checked || len(p.state.Members.List) == 1 {
+		return nil
+	}
+	defer p.checking.Store(nil)
+	err := p.n.dir.CheckFounder(p.n.running, func(read, total int64) {
+		percent := 100 * read / max(total, 1)
+		if shown := p.checking.Load(); shown == nil || shown.percent != percent {
+			p.checking.Store(&checkProgress{percent, total})
+		}
+	})
+	if err != nil {
+		return p.giveUpFounding(err)
+	}
+	p.checked = true
+	return nil
+}
+
+// giveUpFounding removes the node file unless the store has become a member's, and returns the cause.
+func (p *preparation) giveUpFounding(cause error) error {
+	d := p.n.dir
+	if cluster, _, err := datadir.ClusterOf(d.FS(), d.Path()); err != nil || cluster != (replica.ID{}) {
+		return cause
+	}
+	return errors.Join(cause, datadir.RemoveFile(d.FS(), nodeFile(d)))
+}
+
 // enrollStore makes the store a member's.
 func (p *preparation) enrollStore() error {
 	n := p.n
@@ -81,10 +132,7 @@ func (p *preparation) enrollStore() error {
 		return n.dir.Join(p.state.Founding)
 	}
 	if err := n.dir.Found(p.state.Founding); err != nil {
-		if survey, _ := n.dir.Survey(); !survey.Member { // it stays a plain store
-			err = errors.Join(err, n.dir.FS().Remove(nodeFile(n.dir)), n.dir.FS().SyncDir(n.dir.Path()))
-		}
-		return err
+		return p.giveUpFounding(err)
 	}
 	// What the founder has counts as the entries up to the origin, so that all others copy it.
 	r, err := n.dir.Open(nil)

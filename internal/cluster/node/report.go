@@ -230,7 +230,7 @@ func (l *loop) awaited(s *Status, own *protocol.Greeting, h holding) string {
 	case l.raft == nil && l.now.Before(l.resumeAt.Add(noRoomPause)): // also during the next attempt
 		return l.lacks
 	case l.preparation != nil:
-		return "its disk, to prepare its directory"
+		return l.preparation.awaited()
 	case l.state.Founding == protocol.Founding{}:
 		if l.report.wanted == "" {
 			return "the answers of the other nodes"

@@ -139,6 +139,26 @@ func (d *Dir) asPlain(o oncelog.Options, do func(*catalog.Catalog) error) error 
 	return errors.Join(do(h.Catalog()), h.Close(context.Background()))
 }
 
+// CheckFounder returns what would keep other nodes from copying a plain store, and how to fix that. Unlike Found it
+// reads every batch, and calls progress with the bytes that it has read and their total. It does nothing for a member.
+func (d *Dir) CheckFounder(ctx context.Context, progress func(read, total int64)) error {
+	cluster, _, err := datadir.ClusterOf(d.fs, d.path)
+	if err == nil && cluster == (ID{}) {
+		o := d.options
+		o.Manual = true // The check can take hours, in which neither retention nor compaction may run.
+		err = d.asPlain(o, func(c *catalog.Catalog) error {
+			if err := c.CheckFounder(); err != nil { // first, because it is quick and its advice is more exact
+				return err
+			}
+			return c.CheckCopy(ctx, progress)
+		})
+	}
+	if err != nil {
+		return fmt.Errorf("check %s before it founds a cluster: %w", d.path, err)
+	}
+	return nil
+}
+
 // Found makes a plain store the first member of a cluster, with all that it has. It can be
 // interrupted and called again. What the store has is in no entry, so the others must copy it.
 //

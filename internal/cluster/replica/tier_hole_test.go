@@ -38,14 +38,14 @@ func TestTier_HoleOnNewNode(t *testing.T) {
 				first.flip(datadir.ManifestFile, 20)
 				must(oncelog.Repair(ctx, dirName, oncelog.RepairOptions{FS: first.mem, Apply: true}))
 			}
-			if err := first.lock().Found(clusterID); err != nil {
+			if err := first.found(); err != nil {
 				want(manifest != "current" && strings.Contains(err.Error(), "remote.storage.enable=true"), "founding returns %v", err)
 				check(first.dir.Close())
 				first.dir = nil
 				s = must(oncelog.Open(dirName, first.options))
 				check(s.AlterTopic(ctx, tp.Topic, config))
 				check(s.Close(ctx))
-				check(first.lock().Found(clusterID))
+				check(first.found())
 			}
 			first.open().lead()
 			second := c.addTiered().join()
@@ -82,7 +82,7 @@ func (c *tieredCluster) uploadedStore(config oncelog.TopicConfig) (n *node, oldM
 
 // wantFounderRefused fails unless the directory cannot found a cluster, with some advice.
 func (n *node) wantFounderRefused(advice string) {
-	err := n.lock().Found(clusterID)
+	err := n.found()
 	want(err != nil && strings.Contains(err.Error(), advice), "founding returns %v, want the advice %q", err, advice)
 	check(n.dir.Close())
 	n.dir = nil
@@ -97,7 +97,7 @@ func (n *node) alterPlain(config oncelog.TopicConfig) {
 
 // wantFoundsWithHistory fails unless the directory founds a cluster in which a second node gets all 13 records.
 func (c *tieredCluster) wantFoundsWithHistory(first *node) {
-	check(first.lock().Found(clusterID))
+	check(first.found())
 	first.open().lead()
 	second := c.addTiered().join()
 	check(second.copyFrom(first))

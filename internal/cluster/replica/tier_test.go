@@ -220,7 +220,7 @@ func TestTier_FoundAndDetach(t *testing.T) {
 		id := s.Metrics().Tier.Store
 		check(s.Close(ctx))
 
-		check(n.lock().Found(clusterID))
+		check(n.found())
 		s, _ = n.open().lead()
 		check(s.SyncTier(ctx))
 		other := c.addTiered().join()

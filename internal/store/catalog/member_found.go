@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/leaderepoch"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/tier"
@@ -60,8 +61,80 @@ func (c *Catalog) CheckFounder() error {
 	return errs.join()
 }
 
-// checkSegmentEnds returns an error if a segment is missing or cut short. It reads only the batch before each segment,
-// because clients wait for the founder.
+// CheckCopy reads all local batches of this plain store, and returns an error for each partition that no other node
+// could copy. It calls progress with the bytes that it has read, and with their total.
+func (c *Catalog) CheckCopy(ctx context.Context, progress func(read, total int64)) error {
+	list := c.serving()
+	var read, total int64
+	for _, p := range list {
+		total += segmentBytes(p)
+	}
+	var errs errorList
+	for _, p := range list {
+		end := read + segmentBytes(p)
+		err := own(p.log).VerifyBatches(ctx, p.log.LocalStart(), func(bytes int, _ int64) {
+			read = min(read+int64(bytes), end)
+			progress(read, total)
+		})
+		if err == nil {
+			err = checkDeletedBatches(ctx, p)
+		}
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case isDamage(err):
+			errs.add(refuseDamage(p, err))
+		case err != nil:
+			errs.add(fmt.Errorf("%s: %w", p.Partition, err))
+		}
+		read = end
+	}
+	return errs.join()
+}
+
+func segmentBytes(p *partition) (size int64) {
+	for s := range p.log.Segments() {
+		size += s.Bytes
+	}
+	return size
+}
+
+// checkDeletedBatches reads the batches that precede the log start in its segment. No reader sees them, but a copy
+// sends the whole file.
+func checkDeletedBatches(ctx context.Context, p *partition) error {
+	start := p.log.Frontiers().LogStart
+	next := start
+	for s := range p.log.Segments() {
+		if s.Base <= start {
+			next = s.Base
+		}
+	}
+	for next < start && ctx.Err() == nil {
+		from := next
+		next++ // Compaction may have left no batch.
+		err := own(p.log).IntactBatches(from, func(batches []byte) error {
+			for b, err := batch.Parse(batches); err == nil; b, err = batch.Parse(batches) {
+				next = max(next, b.NextOffset())
+				batches = batches[len(b):]
+			}
+			return nil
+		})
+		if errors.Is(err, log.ErrOffsetOutOfRange) { // A read below the log start reports damage in this way.
+			return fmt.Errorf("%w: the deleted batch at offset %d cannot be read", log.ErrCorrupt, from)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+func refuseDamage(p *partition, cause error) error {
+	return fmt.Errorf("%s has missing or damaged records that no other node could copy, so run 'oncelog repair' first; "+
+		"'oncelog verify' lists them all, and one is: %w", p.Partition, cause)
+}
+
+// checkSegmentEnds returns an error if a segment is missing or cut short. It reads only the batch before each segment.
 func checkSegmentEnds(p *partition) error {
 	first := max(p.log.Frontiers().LogStart, p.log.LocalStart())
 	for s := range p.log.Segments() {
@@ -71,8 +144,7 @@ func checkSegmentEnds(p *partition) error {
 		_, err := own(p.log).Tier().Batch(s.Base - 1)
 		switch {
 		case errors.Is(err, log.ErrCorrupt):
-			return fmt.Errorf("%s has missing or damaged records that no other node could copy, so run 'oncelog repair' first; "+
-				"'oncelog verify' lists them all, and one is: %w", p.Partition, err)
+			return refuseDamage(p, err)
 		case errors.Is(err, log.ErrOffsetOutOfRange), errors.Is(err, log.ErrRemote): // It was compacted or uploaded.
 		case err != nil:
 			return fmt.Errorf("%s: %w", p.Partition, err)

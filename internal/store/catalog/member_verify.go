@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
@@ -16,7 +17,9 @@ import (
 
 // Verify reads all partitions, and adds those with wrong bytes to Damaged. It removes those whose
 // wrong bytes were deleted since.
-func (m *Member) Verify(ctx context.Context) error { return m.verify(ctx, &reading{}, func(int) {}) }
+func (m *Member) Verify(ctx context.Context) error {
+	return m.verify(ctx, m.c.all(), &reading{}, func(int) {})
+}
 
 // reading is how far a member has read its partitions, in their order.
 type reading struct {
@@ -25,10 +28,10 @@ type reading struct {
 }
 
 // verify reads on from at, which it moves only past what is sound or durably recorded as damaged.
-func (m *Member) verify(ctx context.Context, at *reading, pause func(bytes int)) error {
+func (m *Member) verify(ctx context.Context, list []*partition, at *reading, pause func(bytes int)) error {
 	var errs errorList
 	from, passes := *at, true
-	for _, p := range m.c.all() {
+	for _, p := range list {
 		if p.log == nil || p.Partition.Compare(from.partition) < 0 {
 			continue
 		}
@@ -80,10 +83,27 @@ const (
 // KeepVerifying calls Verify when that is due, until ctx ends. The next opening goes on where it was.
 func (m *Member) KeepVerifying(ctx context.Context) {
 	for pause := verifyDelay; wait.Sleep(ctx, pause) == nil; pause = verifyLookInterval {
-		if err := m.verifyIfDue(ctx); err != nil && ctx.Err() == nil {
+		err := errors.Join(m.verifyDamaged(ctx), m.verifyIfDue(ctx))
+		if err != nil && ctx.Err() == nil {
 			m.c.failed(topic.Partition{}, "verify", err)
 		}
 	}
+}
+
+// verifyDamaged reads the damaged partitions of a leader again. A leader repairs nothing, and an empty node can copy
+// no partition that counts as damaged. The wrong bytes may have been deleted since, or a read may have failed once.
+func (m *Member) verifyDamaged(ctx context.Context) error {
+	damaged := slices.DeleteFunc(slices.Clone(m.c.all()), func(p *partition) bool {
+		return m.c.checkpoints.Damage(p.Partition) != datadir.Corrupt
+	})
+	if m.role.Load() != leading || len(damaged) == 0 {
+		return nil
+	}
+	return m.verify(ctx, damaged, &reading{}, func(bytes int) { paceVerify(ctx, bytes) })
+}
+
+func paceVerify(ctx context.Context, bytes int) {
+	_ = wait.Sleep(ctx, time.Duration(bytes)*time.Second/verifyBytesPerSecond) // The next read notices the end of ctx.
 }
 
 func (m *Member) verifyIfDue(ctx context.Context) error {
@@ -105,12 +125,12 @@ func (m *Member) verifyIfDue(ctx context.Context) error {
 		return vfs.Replace(c.o.Log.FS, path, fmt.Appendf(nil, "%d\n%s %d %d\n", last, at.partition.Topic, at.partition.Index, at.offset))
 	}
 	unrecorded := 0
-	err = m.verify(ctx, &at, func(bytes int) {
+	err = m.verify(ctx, c.all(), &at, func(bytes int) {
 		if unrecorded += bytes; unrecorded >= verifyRecordBytes {
 			unrecorded = 0
 			_ = record() // the next one has this too, and the last one is checked
 		}
-		_ = wait.Sleep(ctx, time.Duration(bytes)*time.Second/verifyBytesPerSecond)
+		paceVerify(ctx, bytes)
 	})
 	if err != nil {
 		return errors.Join(err, record())

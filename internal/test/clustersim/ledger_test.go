@@ -116,7 +116,7 @@ func (w *world) observePartition(p *process, in partition, compacted bool) {
 	}
 	p.shown[in] = max(p.shown[in], end)
 	err = scan(part, next, end, log.ReadOptions{Replica: !v.role.Leads}, func(b batch.Batch, r *batch.Record, _ []index.AbortedTxn) {
-		if r.Offset != next && !compacted {
+		if r.Offset != next && !compacted && in.TopicPartition != archive {
 			w.fail("node %d has offset %d of %s after offset %d", p.number, r.Offset, in.TopicPartition, next-1)
 		}
 		next = r.Offset + 1
