@@ -309,9 +309,7 @@ func newBenchWorkloadCommand(w benchWorkload) *cobra.Command {
 
 // runWorkload measures a workload for each combination of a series, after it has checked all of them.
 func (r *benchRun) runWorkload(cmd *cobra.Command, series *ui.Series) error {
-	if err := checkCounts(cmd.Flags()); err != nil {
-		return ui.UsageError(cmd, err)
-	}
+	noteZeroCounts(cmd)
 	var estimate bench.Estimate
 	err := series.Each(func([]ui.Choice) error {
 		c, err := r.config.Normalize()
@@ -346,14 +344,14 @@ func (r *benchRun) runWorkload(cmd *cobra.Command, series *ui.Series) error {
 	})
 }
 
-// checkCounts refuses a count of 0, which package bench would replace with its default.
-func checkCounts(flags *pflag.FlagSet) error {
+// noteZeroCounts says so if package bench replaces a count of 0 with its default.
+func noteZeroCounts(cmd *cobra.Command) {
+	flags := cmd.Flags()
 	for _, name := range []string{"writers", "readers", "producers", "partitions", "groups", "batch", "transactions", "records", "keys", "written", "rounds"} {
 		if flags.Changed(name) && flags.Lookup(name).Value.String() == "0" {
-			return fmt.Errorf("--%s is 0, want at least 1; omit the flag to get its default", name)
+			fmt.Fprintf(cmd.ErrOrStderr(), "--%s is 0, so its default is used\n", name)
 		}
 	}
-	return nil
 }
 
 // addPoint notes the main result for one combination of a series, and makes the rows of its report name it.
