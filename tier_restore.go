@@ -162,7 +162,7 @@ func (s *Store) restorePoints() tier.Points {
 	}
 	off := o.RestorePointInterval < 0
 	w := points.NewWriter(points.Options{Cut: s.catalog.Cut, Table: s.tier.table, Now: s.now, Ages: s.clock, Off: off, Cluster: s.catalog.Member() != nil,
-		FS: s.catalog.FS(), Dir: s.catalog.Dir(),
+		FS: s.catalog.FS(), Dir: s.catalog.Dir(), Report: s.catalog.Report,
 		Retention: cmp.Or(o.RestorePointRetention, 24*time.Hour), BufferBytes: o.RestorePointBufferBytes, Serial: s.options.Manual})
 	if !off {
 		s.tierWork.points, s.tierWork.lastTried = w, make(chan struct{})

@@ -24,8 +24,8 @@ type Points interface {
 	// Write writes a restore point if the store has changed. If the history differs from that of the last
 	// call, the points start anew. Only one call of Write or Expire runs at a time.
 	Write(ctx context.Context, s Session) error
-	// Expire deletes the points that are no longer kept, and their packs. It keeps the newest point, and
-	// those with records of segments that are missing from the bucket.
+	// Expire deletes the points that are no longer kept, and their packs. It keeps the newest point, those
+	// with records of segments that are missing from the bucket, and those with records that the store may have lost.
 	Expire(ctx context.Context, s Session) error
 	// Needs returns a function that reports whether a point of the history that exists, or is being
 	// written, may need a retired segment. It may run at the same time as Write and Expire.

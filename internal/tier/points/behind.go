@@ -1,6 +1,7 @@
 package points
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,6 +25,13 @@ import (
 // A running store keeps that rule by itself. A stopped one can break it, when its disk is set back to a snapshot
 // or a repair gives up records. So each opening compares the store with the newest point, before it claims the
 // bucket. A store that has less begins a new history, and nothing expires the points that it leaves behind.
+//
+// Some points leave nothing on the disk that tells a loss from compaction or a deletion, such as those of an earlier
+// release. A store that differs from such a point has most likely lost nothing. It continues its history, and keeps
+// only that point.
+
+// errUnexplained reports a difference between the store and a point that may or may not be a loss.
+var errUnexplained = errors.New("the store cannot show that it has all of a restore point")
 
 // Compare implements tier.Points.
 func (w *Writer) Compare(ctx context.Context, b bucket.Bucket, owner tier.Owner) error {
@@ -33,11 +41,50 @@ func (w *Writer) Compare(ctx context.Context, b bucket.Bucket, owner tier.Owner)
 	}
 	if p == nil {
 		w.follows.Store(new(w.predecessors(ctx, b, owner.Ancestors)))
-	} else if err := w.compareWith(ctx, n, p); err != nil {
+		w.uncompared.Store(nil)
+		return nil
+	}
+	w.lineage.inherit(n.History, p)
+	r := w.readReceipt(n, p)
+	if r == receiptNeedless && !owner.Cluster { // the point is from before the store has founded its cluster
+		r = receiptNone
+	}
+	err = w.compareWith(ctx, n, p, r)
+	if errors.Is(err, errUnexplained) {
+		w.lineage.keep(n)
+	} else if err != nil {
 		w.uncompared.Store(&err)
 		return err
 	}
+	w.lineage.reach(n)
 	w.uncompared.Store(nil)
+	return nil
+}
+
+// compareBase compares the store with the point that the next one will follow, if that is newer than all that it has
+// written or was compared with. Such a point has arrived late, or Compare could not see it. The store has claimed
+// its history by now, so it keeps a point of which it has less.
+func (w *Writer) compareBase(ctx context.Context) error {
+	m := w.memory
+	if m.base == nil {
+		return nil
+	}
+	w.lineage.inherit(m.history, m.base)
+	n, _ := parseName(m.history, m.base.Name) // the point was loaded by that name
+	if n.Sequence <= w.lineage.reached(m.history).Sequence {
+		return nil
+	}
+	r := w.readReceipt(n, m.base)
+	if r == receiptKept && w.hasTriedReceipt { // this receipt was written without a look at the point
+		r = receiptNone
+	}
+	err := w.compareWith(ctx, n, m.base, r)
+	if errors.Is(err, errUnexplained) || errors.Is(err, tier.ErrBehind) {
+		w.lineage.keep(n)
+	} else if err != nil {
+		return err
+	}
+	w.lineage.reach(n)
 	return nil
 }
 
@@ -52,7 +99,7 @@ func (w *Writer) predecessors(ctx context.Context, b bucket.Bucket, ancestors []
 		if err == nil && p == nil {
 			continue
 		}
-		if err != nil || w.compareWith(ctx, n, p) != nil {
+		if err != nil || w.compareWith(ctx, n, p, w.readReceipt(n, p)) != nil {
 			return nil
 		}
 		return append([]string{p.Name}, p.Follows[:min(len(p.Follows), followsMax-1)]...)
@@ -87,9 +134,10 @@ func (w *Writer) Topics(ctx context.Context, s tier.Session) (map[storage.TopicI
 	return topics, nil
 }
 
-// compareWith returns tier.ErrBehind if the store lacks something of a point, and tier.ErrNotCompared if that is not known.
-// Without a receipt, records that cannot be compared count as lost.
-func (w *Writer) compareWith(ctx context.Context, n Name, p *point) error {
+// compareWith returns tier.ErrBehind if the store lacks something of a point, or has lost the receipt that would
+// explain a difference. It returns tier.ErrNotCompared if a damaged partition hides the answer, and errUnexplained
+// if only a record that the store never had would give it.
+func (w *Writer) compareWith(ctx context.Context, n Name, p *point, r receipt) error {
 	c, err := w.o.Cut(ctx)
 	if err != nil {
 		return fmt.Errorf("%w: %w", tier.ErrNotCompared, err)
@@ -100,25 +148,33 @@ func (w *Writer) compareWith(ctx context.Context, n Name, p *point) error {
 		return err
 	}
 	present := make(map[tier.Key]*catalog.CutPartition, len(c.Partitions))
+	topics := map[storage.TopicID]bool{}
 	for _, local := range c.Partitions {
-		present[tier.KeyOf(local.Log)] = local
+		key := tier.KeyOf(local.Log)
+		present[key] = local
+		topics[key.Topic] = true
 	}
-	r := w.readReceipt(n)
-	var undecided error
+	var undecided, unexplained error
 	for _, part := range p.Partitions {
-		key, lost := p.keyOf(part), ""
+		key := p.keyOf(part)
 		local := present[key]
-		if local != nil {
-			lost, err = w.lostIn(local, part, r)
-		} else if deleted[key.Topic] == 0 {
+		lost, unsure := "", false
+		switch {
+		case local != nil:
+			lost, unsure, err = w.comparePartition(local, part, r)
+		case deleted[key.Topic] != 0:
+			continue
+		case !p.Receipt && !topics[key.Topic]: // earlier releases record no deletion of a topic that is not tiered
+			unsure = true
+		default:
 			lost = "this partition"
 		}
 		verb := "has lost"
-		if r == receiptLost && local != nil && lost == "" && mayHideLoss(local, part) {
-			verb, lost = "was set back or repaired, and may have lost", fmt.Sprintf("records before offset %d", part.End)
-			if !p.Receipt { // an earlier release has written the point, or the disk was full
-				verb = "has compacted or deleted records since, and cannot show that it has lost no"
-			}
+		if unsure && r == receiptLost {
+			verb = "was set back or repaired, and may have lost"
+			lost = fmt.Sprintf("records before offset %d", part.End)
+		} else if unsure {
+			unexplained = errUnexplained
 		}
 		switch {
 		case err != nil:
@@ -132,7 +188,23 @@ func (w *Writer) compareWith(ctx context.Context, n Name, p *point) error {
 				tier.ErrBehind, part.name(), verb, lost, n.ID(), n.Time.UTC().Format(time.RFC3339), n.History)
 		}
 	}
-	return undecided
+	return cmp.Or(undecided, unexplained)
+}
+
+// comparePartition describes the records that the store has lost of a partition. If it finds none, it reports whether
+// some may be lost all the same.
+func (w *Writer) comparePartition(local *catalog.CutPartition, part *partition, r receipt) (lost string, unsure bool, err error) {
+	if r != receiptNone {
+		lost, err = w.lostIn(local, part, r)
+		return lost, lost == "" && r == receiptLost && mayHideLoss(local, part), err
+	}
+	// Only what a receipt would not explain either is certain.
+	lost, err = w.lostIn(local, part, receiptKept)
+	if lost != "" || err != nil {
+		return lost, false, err
+	}
+	suspected, err := w.lostIn(local, part, receiptLost)
+	return "", suspected != "" || mayHideLoss(local, part), err
 }
 
 // lostIn describes the first records that a point has of a partition and the store has not, or returns "". Offsets
@@ -150,7 +222,7 @@ func (w *Writer) lostIn(local *catalog.CutPartition, part *partition, r receipt)
 			return "", err
 		}
 		// A cluster node is repaired from the others, which gives up no record but may leave empty batches.
-		if uploaded || len(s.Runs) == 0 || w.o.Cluster {
+		if uploaded || len(s.Runs) == 0 || r == receiptNeedless {
 			continue
 		}
 		nowhere := next <= onDisk && (local.Files.Gapless() || checkGap(l, s.Base, next) != nil)

@@ -169,7 +169,7 @@ func TestCompare_PointWithoutAReceipt(t *testing.T) {
 		forks := s.startOn(files)
 		s.fill(orders, 4<<10, 1<<10)
 		s.outlastRetention()
-		if len(*forks) > 0 != setBack || s.hasPoint(newest) != setBack {
+		if len(*forks) > 0 || s.hasPoint(newest) != setBack {
 			t.Errorf("set back: %v; the point stays: %v; the warnings are %v", setBack, s.hasPoint(newest), *forks)
 		}
 	}

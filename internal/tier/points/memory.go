@@ -1,6 +1,7 @@
 package points
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,10 +20,12 @@ import (
 // packs here, so the next attempt continues with them.
 type memory struct {
 	history tier.ID
-	newest  Name                    // of the last listing or upload; zero: there is none
-	base    *point                  // the newest point that could be read; nil: there is none
-	earlier map[tier.Key]*partition // those of base
-	current bool                    // base is newest, has all its packs, and has exactly what is in saved
+	// expected is a point that the first listing should have; zero: none is known.
+	expected Name
+	newest   Name                    // of the last listing or upload; zero: there is none
+	base     *point                  // the newest point that could be read; nil: there is none
+	earlier  map[tier.Key]*partition // those of base
+	current  bool                    // base is newest, has all its packs, and has exactly what is in saved
 	// unlisted is set until the points are listed after an upload, which may have gone to a wrong bucket.
 	unlisted bool
 	sequence int64 // the highest that a point has had
@@ -35,8 +38,9 @@ type memory struct {
 	removed    bool               // records of base may have been removed since
 }
 
-func newMemory(history tier.ID) *memory {
-	return &memory{history: history, usable: map[string]int64{}, known: map[*segment.Segment]knownSegment{}, unfinished: map[tier.Key][]run{}}
+func newMemory(history tier.ID, expected Name) *memory {
+	return &memory{history: history, expected: expected,
+		usable: map[string]int64{}, known: map[*segment.Segment]knownSegment{}, unfinished: map[tier.Key][]run{}}
 }
 
 func (m *memory) has(e extent) bool {
@@ -62,7 +66,7 @@ func (m *memory) isWhole() bool {
 // can be read. This happens at the start, and after a lost response.
 func (m *memory) follow(ctx context.Context, s tier.Session) (names []Name, err error) {
 	b := s.Bucket
-	if names, err = listOwn(ctx, s, m.newest); err != nil {
+	if names, err = listOwn(ctx, s, cmp.Or(m.newest, m.expected)); err != nil {
 		return nil, err
 	}
 	m.unlisted = false

@@ -41,6 +41,8 @@ type point struct {
 	// Follows names the objects of the last points of earlier histories, whose topics and records the store had
 	// when this history began.
 	Follows []string `json:"follows,omitempty"`
+	// Keeps names the objects of the earlier points of this history that must not expire; see lineage.
+	Keeps []string `json:"keeps,omitempty"`
 	// Receipt is set if the store has recorded on its disk that it has all of this point.
 	Receipt bool `json:"receipt,omitempty"`
 	// Removed is the time of the oldest removal of records that unused parts of packs may still

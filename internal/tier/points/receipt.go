@@ -30,6 +30,7 @@ func (w *Writer) writeReceipt(ctx context.Context, n Name) bool {
 	if w.o.Cluster || !w.writingReceipt.CompareAndSwap(false, true) {
 		return false
 	}
+	w.hasTriedReceipt = true
 	text := fmt.Appendf(nil, "%v %s\n", n.History, n.ID())
 	_, err := wait.Run(ctx, func() error {
 		defer w.writingReceipt.Store(false)
@@ -42,28 +43,41 @@ func (w *Writer) writeReceipt(ctx context.Context, n Name) bool {
 type receipt int
 
 const (
-	receiptUnknown receipt = iota // the nodes of a cluster write none
-	receiptKept                   // the disk has the point's receipt, or a later one
-	receiptLost                   // the point has left none, or the disk was set back or repaired since, or is a copy
+	receiptNeedless receipt = iota // the nodes of a cluster write none, since no repair gives up their records
+	receiptKept                    // the disk has the point's receipt, or a later one
+	receiptLost                    // the disk was set back or repaired since, or is a copy
+	receiptNone                    // the point has left none on this disk
 )
 
 // readReceipt returns what the disk shows about a point.
-func (w *Writer) readReceipt(n Name) receipt {
-	if w.o.Cluster {
-		return receiptUnknown
+func (w *Writer) readReceipt(n Name, p *point) receipt {
+	switch {
+	case !p.Receipt && w.o.Cluster:
+		return receiptNeedless
+	case !p.Receipt: // a later receipt may be that of an unpublished point, which would have kept this one
+		return receiptNone
+	case w.hasReceipt(n):
+		return receiptKept
+	case w.o.Cluster: // only the founder can have it
+		return receiptNone
 	}
+	return receiptLost
+}
+
+// hasReceipt reports whether the disk has the receipt of a point, or a later one.
+func (w *Writer) hasReceipt(n Name) bool {
 	text, err := vfs.ReadFile(w.o.FS, w.receiptPath(), receiptBytesMax)
 	if err != nil {
-		return receiptLost
+		return false
 	}
 	history, id, _ := strings.Cut(strings.TrimSpace(string(text)), " ")
 	number, _, _ := strings.Cut(id, "-")
 	sequence, err := strconv.ParseInt(number, 10, 64)
 	if err != nil || history != n.History.String() || sequence < n.Sequence {
-		return receiptLost
+		return false
 	}
 	if sequence == n.Sequence && id != n.ID() { // an earlier attempt has left it, which had less and was not published
-		return receiptLost
+		return false
 	}
-	return receiptKept
+	return true
 }

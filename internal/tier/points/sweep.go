@@ -17,6 +17,9 @@ const denseAge = time.Hour
 
 // sweeper deletes the points that have expired, and the packs that no point names. A pack goes one
 // sweep after its last point, so a restore that has begun has some time to finish.
+//
+// An old point is deleted only if the newest point is whole, and is known to replace it: lineage does not keep the
+// old one, and the bucket has all segments that have taken over its records.
 type sweeper struct {
 	retention time.Duration
 	ages      *clock.Clock
@@ -83,7 +86,7 @@ func orderedTimes(names []Name, now time.Time) []time.Time {
 }
 
 // sweepIfDue deletes what is no longer needed. off is set if the store writes no points.
-func (w *sweeper) sweepIfDue(ctx context.Context, s tier.Session, m *memory, now time.Time, off bool) error {
+func (w *sweeper) sweepIfDue(ctx context.Context, s tier.Session, m *memory, l *lineage, now time.Time, off bool) error {
 	if now.Sub(w.last).Abs() < w.interval() {
 		return nil
 	}
@@ -99,8 +102,9 @@ func (w *sweeper) sweepIfDue(ctx context.Context, s tier.Session, m *memory, now
 		switch p, err := load(ctx, s.Bucket, n); {
 		case err == nil:
 			w.note(n, p)
+			l.inherit(n.History, p)
 		case unreadable(err):
-			unread = cmp.Or(unread, fmt.Errorf("%w; no packs are deleted until it has expired", err))
+			unread = cmp.Or(unread, fmt.Errorf("%w; no packs are deleted until it has expired, or you delete it", err))
 		default:
 			return err
 		}
@@ -116,7 +120,7 @@ func (w *sweeper) sweepIfDue(ctx context.Context, s tier.Session, m *memory, now
 		}
 	}
 	if m.current || off && m.isWhole() { // otherwise the newest point may be damaged, and an older one is all that is left
-		objects, err := withoutLastCopies(ctx, s, expired(names, w.ages, w.retention))
+		objects, err := withoutLastCopies(ctx, s, l.withoutKept(s, expired(names, w.ages, w.retention)))
 		if err != nil {
 			return err
 		}
@@ -150,15 +154,15 @@ func withoutLastCopies(ctx context.Context, s tier.Session, names []Name) (objec
 	return objects, nil
 }
 
-// isLastCopy reports whether a point has records of segments that the bucket has lost. Its successors have only
+// isLastCopy reports whether a point may have records of segments that the bucket has lost. Its successors have only
 // the names of these segments.
 func isLastCopy(ctx context.Context, s tier.Session, n Name, missing []tier.Entry) (bool, error) {
 	if len(missing) == 0 {
 		return false, nil
 	}
 	p, err := load(ctx, s.Bucket, n)
-	if unreadable(err) {
-		return false, nil
+	if unreadable(err) { // the next attempt may read it
+		return true, nil
 	}
 	return err == nil && p.hasRecordsOf(missing), err
 }

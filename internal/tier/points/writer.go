@@ -17,6 +17,7 @@ import (
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Options configure a Writer.
@@ -28,6 +29,8 @@ type Options struct {
 	Dir   string // of the store
 	Now   func() time.Time
 	Ages  *clock.Clock // decides how old a point is
+	// Report is called with warnings.
+	Report func(storage.Event)
 	// Off is set if the store writes no points, so that Write is never called.
 	Off bool
 	// Cluster is set if the store is a cluster.
@@ -49,12 +52,14 @@ const (
 
 // Writer writes the restore points of a store that leads. It implements tier.Points.
 type Writer struct {
-	o Options
+	o       Options
+	lineage *lineage
 
 	// Only Write and Expire use these.
-	memory  *memory
-	sweeper *sweeper
-	texts   datadir.TopicTexts
+	memory          *memory
+	sweeper         *sweeper
+	texts           datadir.TopicTexts
+	hasTriedReceipt bool
 
 	// Set by Compare.
 	follows    atomic.Pointer[[]string] // for the first point of a history
@@ -62,7 +67,7 @@ type Writer struct {
 
 	writingReceipt atomic.Bool
 
-	last    atomic.Pointer[lastPoint] // cache of Needs
+	tables  sync.Map // cache of Needs: a segmentSet by Name
 	writing atomic.Bool
 	mu      sync.Mutex // leaf
 	stats   Stats      // guarded by mu
@@ -77,7 +82,7 @@ type Stats struct {
 
 // NewWriter returns a Writer. It makes no request.
 func NewWriter(o Options) *Writer {
-	return &Writer{o: o, texts: datadir.TopicTexts{}}
+	return &Writer{o: o, lineage: newLineage(o.Report), texts: datadir.TopicTexts{}}
 }
 
 // Stats returns the current statistics. It is safe for concurrent use.
@@ -115,9 +120,9 @@ func (w *Writer) Write(ctx context.Context, s tier.Session) error {
 // Expire deletes the objects that are no longer needed, about once an hour.
 func (w *Writer) Expire(ctx context.Context, s tier.Session) error {
 	if w.enter(s.History); w.o.Off {
-		w.memory = newMemory(s.History) // no later point needs a pack
+		w.memory = newMemory(s.History, w.lineage.reached(s.History)) // no later point needs a pack
 	}
-	err := w.sweeper.sweepIfDue(ctx, s, w.memory, w.o.Now(), w.o.Off)
+	err := w.sweeper.sweepIfDue(ctx, s, w.memory, w.lineage, w.o.Now(), w.o.Off)
 	w.update(func(t *Stats) { t.Newest = w.memory.newest.Time })
 	return err
 }
@@ -125,7 +130,8 @@ func (w *Writer) Expire(ctx context.Context, s tier.Session) error {
 // enter forgets all that it knows of another history.
 func (w *Writer) enter(history tier.ID) {
 	if w.memory == nil || w.memory.history != history {
-		w.memory, w.sweeper = newMemory(history), newSweeper(w.o.Retention, w.o.Ages)
+		w.memory = newMemory(history, w.lineage.reached(history))
+		w.sweeper = newSweeper(w.o.Retention, w.o.Ages)
 		w.update(func(t *Stats) { t.Newest, t.Current = time.Time{}, time.Time{} })
 	}
 }
@@ -141,6 +147,9 @@ func (w *Writer) save(ctx context.Context, s tier.Session) error {
 		}
 	}
 	if _, err := m.follow(ctx, s); err != nil || (idle && m.current) {
+		return err
+	}
+	if err := w.compareBase(ctx); err != nil {
 		return err
 	}
 	c, err := w.cut(ctx, s)
@@ -163,6 +172,7 @@ func (w *Writer) save(ctx context.Context, s tier.Session) error {
 	}
 	n := Name{History: s.History, Sequence: m.sequence + 1, Time: c.time, stateEnd: c.stateEnd, random: uint32(tier.NewID())}
 	p.Name = n.object()
+	p.Keeps = w.lineage.keeps(s.History)
 	if err := ctx.Err(); err != nil { // the directory may no longer belong to this store
 		return err
 	}
@@ -170,6 +180,7 @@ func (w *Writer) save(ctx context.Context, s tier.Session) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+	w.lineage.reach(n) // first: the point may arrive although the request fails
 	if err := w.publish(ctx, s, p); err != nil {
 		return err
 	}
