@@ -22,6 +22,8 @@ const (
 	MissingUnlisted Bug = "restore point expires before its segment is found missing"
 	// ReceiptMistaken: the receipt of a restore point that was not published counts for the next one.
 	ReceiptMistaken Bug = "receipt of an unpublished restore point trusted"
+	// UnexplainedExpires: a restore point without a receipt expires although the store differs from it.
+	UnexplainedExpires Bug = "restore point without a receipt expires after a disk snapshot"
 	// PacksAstray: a restore point names packs that went to a wrong bucket.
 	PacksAstray Bug = "restore point with packs in a wrong bucket"
 )
@@ -42,5 +44,5 @@ const (
 var Tiered = []Bug{
 	PointUnsynced, PointTrustsTier, PointWithoutAborts, PointPacksSwept, PointForgotten, RestoredProducersKept,
 	LaterAbortsOmitted, ReleasedUnrecorded, HoldIgnored, SnapshotUnnoticed, RepairUnnoticed, PacksAstray, BucketUnproved,
-	MissingUnlisted, ReceiptMistaken,
+	MissingUnlisted, ReceiptMistaken, UnexplainedExpires,
 }

@@ -25,6 +25,7 @@
 //
 // In a last one, either the store runs and restarts while its bucket lacks a segment and may refuse to list
 // the segments, or its disk is set back to a snapshot with the receipt of a point whose put has failed.
+// Then a point leaves no receipt, and the store compacts and crashes, or its disk is set back.
 //
 // # What is checked
 //

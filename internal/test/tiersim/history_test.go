@@ -105,6 +105,7 @@ func (h *history) run() {
 	} else {
 		h.sites[0].rehearse(h.seed, (*emergency).runUnpublished)
 	}
+	h.sites[0].rehearse(h.seed, (*emergency).runWithoutReceipt)
 	h.settle()
 }
 
