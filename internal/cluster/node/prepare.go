@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/oncelog/oncelog/internal/cluster/nodefile"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
@@ -20,10 +21,13 @@ type preparation struct {
 	n        *Node
 	state    nodefile.State
 	enrolled bool // until then the task saves the node file, and the loop does not
-	checked  bool // the other nodes can copy the founder's store
+	checked  bool // the founder has found no damage in its store
 
 	checking atomic.Pointer[checkProgress] // nil unless that check is reading; the loop reads it at any time
 }
+
+// founderCheckMax limits the time in which a founder reads its store, because its clients wait meanwhile.
+const founderCheckMax = 30 * time.Second
 
 // checkProgress is how much of its store a founder has read.
 type checkProgress struct{ percent, totalBytes int64 }
@@ -96,19 +100,33 @@ func (p *preparation) run() error {
 	return p.n.log.Prepare()
 }
 
-// checkFounder reads the whole store of a founder, because a node that cannot copy one partition never gets a vote.
+// checkFounder reads the store of a founder, because a node that cannot copy one partition never gets a vote.
 // A cluster of one node needs no copy.
 func (p *preparation) checkFounder() error {
 	if !p.state.Founds || p.checked || len(p.state.Members.List) == 1 {
 		return nil
 	}
 	defer p.checking.Store(nil)
-	err := p.n.dir.CheckFounder(p.n.running, func(read, total int64) {
+	ctx, cut := context.WithCancel(p.n.running)
+	defer cut()
+	var began time.Time
+	err := p.n.dir.CheckFounder(ctx, func(read, total int64) {
+		now := p.n.tasks.now()
+		if began.IsZero() {
+			began = now
+		}
+		if now.Sub(began) >= founderCheckMax {
+			cut()
+		}
 		percent := 100 * read / max(total, 1)
 		if shown := p.checking.Load(); shown == nil || shown.percent != percent {
 			p.checking.Store(&checkProgress{percent, total})
 		}
 	})
+	if errors.Is(err, context.Canceled) && p.n.running.Err() == nil {
+		p.n.event(EventWaiting, "the node has checked %d%% of its records, and founds the cluster without reading the rest", p.checking.Load().percent)
+		err = nil
+	}
 	if err != nil {
 		return p.giveUpFounding(err)
 	}

@@ -145,7 +145,7 @@ func (d *Dir) CheckFounder(ctx context.Context, progress func(read, total int64)
 	cluster, _, err := datadir.ClusterOf(d.fs, d.path)
 	if err == nil && cluster == (ID{}) {
 		o := d.options
-		o.Manual = true // The check can take hours, in which neither retention nor compaction may run.
+		o.Manual = true // Neither retention nor compaction may run during the check.
 		err = d.asPlain(o, func(c *catalog.Catalog) error {
 			if err := c.CheckFounder(); err != nil { // first, because it is quick and its advice is more exact
 				return err

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path"
 	"strings"
@@ -122,6 +123,26 @@ func TestCheckFounder_Cancelled(t *testing.T) {
 			want(short.Err() == nil && read < total, "the check has read %d of %d bytes, want only the first segment", read, total)
 			cancel()
 		}), context.Canceled)
+	})
+}
+
+func TestCheckFounder_CancelledAfterDamage(t *testing.T) {
+	run(t, 0, func(c *cluster) {
+		n := c.closedStore(oncelog.TopicConfig{}, func(s *oncelog.Store) {
+			check(s.CreateTopic(ctx, "z", oncelog.TopicConfig{SegmentBytes: 4 << 10}))
+			c.fill(s, oncelog.TopicPartition{Topic: "z"}, 8)
+		})
+		n.flip(firstSegment, 500)
+		short, cancel := context.WithCancel(ctx)
+		defer cancel()
+		err := n.lock().CheckFounder(short, func(read, total int64) {
+			if read > total/2 { // This is the second topic.
+				cancel()
+			}
+		})
+		wantError(short.Err(), context.Canceled)
+		wantError(err, oncelog.ErrCorrupt)
+		want(!errors.Is(err, context.Canceled), "the damage looks like a cancellation: %v", err)
 	})
 }
 

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,7 +63,8 @@ func (c *Catalog) CheckFounder() error {
 }
 
 // CheckCopy reads all local batches of this plain store, and returns an error for each partition that no other node
-// could copy. It calls progress with the bytes that it has read, and with their total.
+// could copy. It calls progress with the bytes that it has read, and with their total. If ctx ends, it returns the
+// errors that it has found so far, or else that of ctx.
 func (c *Catalog) CheckCopy(ctx context.Context, progress func(read, total int64)) error {
 	list := c.serving()
 	var read, total int64
@@ -80,10 +82,10 @@ func (c *Catalog) CheckCopy(ctx context.Context, progress func(read, total int64
 			err = checkDeletedBatches(ctx, p)
 		}
 		switch {
-		case ctx.Err() != nil:
-			return ctx.Err()
 		case isDamage(err):
 			errs.add(refuseDamage(p, err))
+		case ctx.Err() != nil:
+			return cmp.Or(errs.join(), ctx.Err())
 		case err != nil:
 			errs.add(fmt.Errorf("%s: %w", p.Partition, err))
 		}

@@ -65,6 +65,28 @@ func TestFounding_OneNodeWithFlippedBit(t *testing.T) {
 	})
 }
 
+func (w *world) delaySegmentReads(p *process, delay time.Duration) {
+	p.disk.Before = func(op faultfs.Op) error {
+		if op.Kind == faultfs.Read && strings.HasSuffix(op.Name, ".log") {
+			w.sleep(delay)
+		}
+		return p.beforeOperation(op)
+	}
+}
+
+// Clients do not wait until the founder has read a large store.
+func TestFounding_LongCheckIsCutShort(t *testing.T) {
+	play(t, func(w *world) {
+		founder, _ := w.buildWithArchive(3)
+		w.startAll()
+		p := founder.process
+		w.delaySegmentReads(p, 20*time.Second)
+		w.await(20*time.Minute, "the end of the check", func() bool { return founder.saw(node.EventWaiting, "without reading the rest") })
+		p.disk.Before = p.beforeOperation
+		w.awaitSync()
+	})
+}
+
 // The disk of the founder is slow. The node shows its progress, and is ended during the check.
 func TestFounding_EndsDuringCheck(t *testing.T) {
 	for name, end := range map[string]func(*process){"stop": (*process).stop, "kill": (*process).kill} {
@@ -73,12 +95,7 @@ func TestFounding_EndsDuringCheck(t *testing.T) {
 				founder, _ := w.buildWithArchive(3)
 				w.startAll()
 				p := founder.process
-				p.disk.Before = func(op faultfs.Op) error {
-					if op.Kind == faultfs.Read && strings.HasSuffix(op.Name, ".log") {
-						w.sleep(3 * time.Second)
-					}
-					return p.beforeOperation(op)
-				}
+				w.delaySegmentReads(p, 3*time.Second)
 				w.await(10*time.Minute, "the node logs its progress", func() bool { return founder.saw(node.EventWaiting, "% of ") })
 				end(p)
 				if founder.saw(node.EventFounded, "") {
