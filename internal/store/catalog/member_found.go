@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/leaderepoch"
@@ -67,6 +68,7 @@ func (c *Catalog) CheckFounder() error {
 // errors that it has found so far, or else that of ctx.
 func (c *Catalog) CheckCopy(ctx context.Context, progress func(read, total int64)) error {
 	list := c.serving()
+	slices.SortFunc(list, func(a, b *partition) int { return a.Compare(b.Partition) })
 	var read, total int64
 	for _, p := range list {
 		total += segmentBytes(p)
