@@ -100,7 +100,7 @@ func Open(ctx context.Context, o Options, p Participants) (*Coordinator, error) 
 		c.Close()
 		return nil, err
 	}
-	c.expiredAt.Store(c.o.Clock.Lived())
+	c.scheduleFirstExpiry()
 	if !c.o.Manual && !c.o.ReadOnly && c.o.Unplaced == nil {
 		c.work.Go(c.loop) // ends with background
 		c.tasks.Start(c.background, &c.work)
