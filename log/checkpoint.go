@@ -40,14 +40,19 @@ func (l *Log) checkpointTo(ctx context.Context, enter func(Points)) error {
 	if err := l.writable(); err != nil && !(l.life.is(stageClosing) && !l.life.is(stageClosed) && l.life.latched() == nil) {
 		return err
 	}
+	savesIdleTimes := l.areIdleTimesDue(l.lived()) // first, so that the checkpoint finds them due as well
 	p, err := l.checkpoint(ctx)
 	if err == nil && l.alone.points != nil {
 		err = l.record(ctx, p)
 	}
-	if err == nil {
-		enter(p)
+	if err != nil {
+		return err
 	}
-	return err
+	enter(p)
+	if savesIdleTimes {
+		l.saveIdleTimes()
+	}
+	return nil
 }
 
 // checkpoint seals the finished segments, writes the write buffer as far as the journal has it, and syncs. It
@@ -236,6 +241,9 @@ func (l *Log) shut(ctx context.Context) (Points, error) {
 		err = l.closeCleanly()
 		if err == nil {
 			err = l.alone.recordClose(l.points())
+		}
+		if err == nil {
+			l.saveIdleTimesAtClose()
 		}
 	}
 	l.leaveJournal()

@@ -27,6 +27,9 @@ func (l *Log) isSnapshotDue() bool {
 	if l.forgotten > l.table.Len()/2 { // A recovery would bring them back.
 		return true
 	}
+	if l.forgotten > 0 && l.areIdleTimesDue(l.lived()) { // They would come back without their idle times.
+		return true
+	}
 	least := int64(replayBytesMax)
 	if l.journal() != nil {
 		least = indexLagMax

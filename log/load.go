@@ -30,6 +30,8 @@ type loader struct {
 	bad      []int64     // unusable producer snapshots, which Recover removes
 	events   []Event     // reported when the log is open
 
+	badIdleTimes bool // Recover removes their file
+
 	pace       pace
 	idle       bool // see checkIdle
 	timesEnded bool // the log is idle, and its time index has the entry that closing adds
@@ -182,6 +184,7 @@ func (p *loader) load() error {
 	if err := p.loadProducers(); err != nil {
 		return err
 	}
+	p.restoreIdleTimes()
 	if (l.o.Clean || over.Gaps.Settled) && !over.Gaps.None() {
 		l.gaps.source.Gaps.Kept, l.gaps.source.Gaps.Settled = logscan.KeptOffsets(l.table), true
 	}

@@ -33,6 +33,7 @@ type Log struct {
 	swaps      swaps
 	jobs       jobs
 	advance    advance
+	idle       idleTimes
 	alone      standalone // guarded by maintainMu
 
 	config atomic.Pointer[Config]
@@ -253,8 +254,8 @@ func (l *Log) Guard(p batch.Producer, baseSequence int32, tv2 bool) (g producers
 // Config.ProducerExpiration, and returns their number. A log from Open does this in the background. It works in
 // small steps, so that appends wait only briefly.
 func (l *Log) ExpireProducers() int {
-	ago := l.o.Clock.Ago(l.config.Load().ProducerExpiration)
-	total := l.removeProducers(ago, (*producerstate.Table).ExpireSome)
+	idle := l.config.Load().ProducerExpiration
+	total := l.removeProducers(idle, l.o.Clock.Ago(idle), expiring)
 	if total > 0 {
 		l.event(Event{Kind: EventProducersExpired, Count: total})
 	}

@@ -1,6 +1,8 @@
 package log
 
 import (
+	"time"
+
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 )
@@ -12,13 +14,14 @@ func (h held) LimitProducers(limit *producerstate.Limit) {
 	defer l.appendMu.Unlock()
 	if !l.life.is(stageClosed) {
 		l.table.SetLimit(limit)
+		l.idle.limit.Store(limit)
 	}
 }
 
-// ForgetProducers removes the producers that cannot retry a batch and were last seen at the time before, in ms,
-// or earlier. It returns their number.
-func (h held) ForgetProducers(before int64) int {
-	return h.log.removeProducers(before, (*producerstate.Table).Forget)
+// ForgetProducers removes the producers that cannot retry a batch and have been idle for a time. before is
+// Clock.Ago of that time. It returns their number.
+func (h held) ForgetProducers(idle time.Duration, before int64) int {
+	return h.log.removeProducers(idle, before, forgetting)
 }
 
 // ExpireRefusals forgets the refused batches that will not be sent again, and returns the number of the others.
@@ -30,14 +33,30 @@ func (h held) ExpireRefusals() int {
 	return l.refusals.Expire(now)
 }
 
-// removeProducers calls remove for the producers that were last seen at the time before or earlier. It locks appends
-// for a limited number of producers at a time, and returns how many it removed.
-func (l *Log) removeProducers(before int64, remove func(t *producerstate.Table, now, olderThan int64, n int) int) (total int) {
+// producerRemoval is a way to remove idle producers from a table.
+type producerRemoval struct {
+	restored func(t *producerstate.Table, idle int64, n int) int           // those that were last seen in an earlier run
+	others   func(t *producerstate.Table, now, olderThan int64, n int) int // all others
+}
+
+var (
+	expiring   = producerRemoval{(*producerstate.Table).ExpireRestored, (*producerstate.Table).ExpireSome}
+	forgetting = producerRemoval{(*producerstate.Table).ForgetRestored, (*producerstate.Table).Forget}
+)
+
+// removeProducers removes the producers that have been idle for a time. before is Clock.Ago of that time. It locks
+// appends for a limited number of producers at a time, and returns how many it removed.
+func (l *Log) removeProducers(idle time.Duration, before int64, remove producerRemoval) (total int) {
 	const piece = 1024
 	now := l.o.Now().UnixMilli()
+	idleAtLoad := idle.Milliseconds() - l.lived()
+	if l.idle.loadedAt <= before { // Gaps of the clock within this run count in part, as for all other producers.
+		idleAtLoad = 0
+	}
 	for n := piece; n == piece; total += n {
 		l.appendMu.Lock()
-		n = remove(l.table, now, now-before, piece)
+		n = remove.restored(l.table, idleAtLoad, piece)
+		n += remove.others(l.table, now, now-before, piece-n)
 		l.table.Shrink()
 		l.forgotten += n
 		l.opening.asLeft = l.opening.asLeft && n == 0 // the snapshot at the log end still has them

@@ -108,6 +108,7 @@ func (p *loader) recover(ctx context.Context) (Recovery, error) {
 		p.reopenWalked,
 		l.repairIndexes,
 		p.dropSnapshots,
+		p.dropIdleTimes,
 		p.makeDurable,
 		func() error { return p.storePoints(ctx) },
 	}

@@ -287,6 +287,9 @@ func (l *Log) truncateLocked(v *view, i int, offset, pos int64, cut *[]*segment.
 	if err := l.snapshots.RemoveAbove(offset); err != nil {
 		return err
 	}
+	if err := l.removeIdleTimes(); err != nil {
+		return err
+	}
 	l.view.Store(&view{v.segments[: i+1 : i+1]}) // earlier lists keep what was behind it
 	if i+1 < len(v.segments) {
 		*cut = slices.Clone(v.segments[i+1:])

@@ -33,6 +33,7 @@ func newUpkeep(l *Log) *upkeep { return &upkeep{log: l, lastRound: time.Now()} }
 // run works until ctx ends, which it does when the log is closed.
 func (u *upkeep) run(ctx context.Context) {
 	l := u.log
+	l.ExpireProducers() // They may have been idle in earlier runs, and this one may end before its first round.
 	timer := time.NewTimer(upkeepTickIdle)
 	defer timer.Stop()
 	for seen := int64(0); ; {
@@ -79,6 +80,8 @@ func (u *upkeep) report(ctx context.Context, what string, err error) {
 }
 
 // reportMaintenance emits the event for an error that no caller receives.
-func (l *Log) reportMaintenance(what string, err error) {
-	l.event(Event{Kind: EventKind(storage.EventMaintenanceFailed), File: what, Err: err})
+func (l *Log) reportMaintenance(what string, err error) { l.event(maintenanceEvent(what, err)) }
+
+func maintenanceEvent(what string, err error) Event {
+	return Event{Kind: EventKind(storage.EventMaintenanceFailed), File: what, Err: err}
 }

@@ -36,7 +36,7 @@ func AtLimit(limit Limit, code errorcode.Code, text string) *Error {
 var ErrProducers = AtLimit(Producers, errorcode.CoordinatorNotAvailable,
 	"the broker has too many producers that may still retry a batch; reuse producers instead of creating new ones, "+
 		"raise the memory limit or oncelog.producers.max, or set oncelog.producers.min.idle.ms; "+
-		"a restart alone does not help, because idle times begin again then")
+		"a restart alone does not help, because producers are kept until they have been idle long enough")
 
 // Counts has the number of refusals at each limit. The zero value is ready to use, also concurrently.
 type Counts struct {

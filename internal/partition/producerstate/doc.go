@@ -76,7 +76,7 @@
 // D10 determine the expected sequence, and a lower one that was verified and refused, or
 // was a retry, would block the right batch. A retry that is older than the five batches
 // has its own error, which wraps Kafka's. Producers expire by the time of the append, not
-// by the time in their records.
+// by the time in their records. IdleFile and RestoreIdle carry idle times over a restart.
 //
 // # Memory
 //

@@ -32,7 +32,7 @@ type entry struct {
 	id       int64
 	last     remembered // of the newest batch; meaningless while batches is 0
 	time     int64      // timestamp in the last batch or marker; stored in snapshots
-	seen     int64      // time of its append, by the log's clock; determines expiration
+	seen     int64      // time of its append, by the log's clock; determines expiration; see also restoredZero
 	txnFirst int64      // first offset of the ongoing transaction, or None
 
 	coordinatorEpoch int32  // of the last marker, None if there was none

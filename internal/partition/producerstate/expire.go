@@ -29,7 +29,10 @@ func (t *Table) expireList(l *list, now, olderThan int64, n int) int {
 	expired := 0
 	for looked := 0; l.head != 0 && looked < n; looked++ {
 		e := t.entries.at(l.head)
+		_, isRestored := e.restoredIdle()
 		switch {
+		case isRestored: // see ExpireRestored
+			return expired
 		case e.seen > now:
 			e.seen = now
 			t.touch(l.head)

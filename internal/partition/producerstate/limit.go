@@ -41,6 +41,14 @@ func (l *Limit) Set(entriesMax int64, idleMin time.Duration) {
 // IdleMin returns the time for which a producer must have been idle before it may be forgotten.
 func (l *Limit) IdleMin() time.Duration { return cmp.Or(time.Duration(l.idleMin.Load()), endedIdleMin) }
 
+// Shorten returns the idle time after which a producer can be removed at the earliest, given its expiration.
+func (l *Limit) Shorten(expiration time.Duration) time.Duration {
+	if l == nil || l.max.Load() == 0 {
+		return expiration
+	}
+	return min(expiration, l.IdleMin())
+}
+
 // retriesEnd reports whether a producer that has been idle for IdleMin no longer retries a batch.
 func (l *Limit) retriesEnd() bool { return l != nil && l.idleMin.Load() > 0 }
 

@@ -32,6 +32,8 @@ type Listing struct {
 	Orphans   []SegmentFiles // ascending: index files without a .log, which Apply removes
 	Unacked   []UnackedCut
 
+	HasIdleTimes bool // there is a file with IdleName
+
 	dir        string
 	swapping   bool        // there is a .cleaned or a .swap
 	unfinished []string    // names to remove first, while another name (a .cleaned, a directory) still shows that they must be removed
@@ -82,6 +84,9 @@ func ListEntries(fsys vfs.FS, dir string, entries []fs.DirEntry) (*Listing, erro
 			}
 			l.directories[name] = true
 			l.removed = append(l.removed, e.Name())
+		}
+		if e.Name() == IdleName && !e.IsDir() {
+			l.HasIdleTimes = true
 		}
 		if cut, is := ParseUnackedCut(e.Name()); is && !e.IsDir() {
 			l.Unacked = append(l.Unacked, cut)

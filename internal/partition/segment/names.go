@@ -46,6 +46,9 @@ const RewrittenName = "oncelog.compacted"
 // how far. Its loss only delays the removal of tombstones.
 const ProgressName = "oncelog.cleaned"
 
+// IdleName is the name of the file with the idle times of producers. Its loss only delays their expiry.
+const IdleName = "oncelog.idle"
+
 // tempSuffix is the suffix of a file that is being written and will be renamed.
 const tempSuffix = ".tmp"
 

@@ -45,7 +45,8 @@ func newMaintenance(c *Catalog) *maintenance {
 		m.now = c.o.Log.Now
 	}
 	now := m.now()
-	m.lastRun, m.lastExpiry, m.lastClockSave = now, now, now
+	m.lastRun, m.lastClockSave = now, now
+	m.lastExpiry = now.Add(-c.o.ExpiryInterval) // Producers may have been idle in earlier runs, and this one may be short.
 	return m
 }
 
@@ -114,6 +115,7 @@ func (c *Catalog) tick(now time.Time) {
 func (m *maintenance) checkpointDue(now time.Time) (busy bool) {
 	c := m.c
 	var due []*partition
+	lived := c.o.Log.Clock.Lived()
 	for _, p := range c.serving() {
 		s := &p.seen
 		appended := p.log.AppendedBytes()
@@ -126,13 +128,13 @@ func (m *maintenance) checkpointDue(now time.Time) (busy bool) {
 		waiting := !s.since.IsZero()
 		busy = busy || waiting || s.early
 		isDue := s.early && !awaitsJournal(p.log) // No later append will cause the checkpoint of the rest.
+		mayRetry := hasPassed(c.o.CheckpointInterval, s.failedAt, now)
 		if waiting {
 			isLarge := appended-s.bytes >= c.o.CheckpointBytes
 			isOld := hasPassed(c.o.CheckpointInterval, s.since, now)
-			mayRetry := hasPassed(c.o.CheckpointInterval, s.failedAt, now)
 			isDue = mayRetry && (isLarge || isOld)
 		}
-		if isDue {
+		if isDue || (mayRetry && own(p.log).AreIdleTimesDue(lived)) {
 			due = append(due, p)
 			s.bytes, s.since, s.early = appended, time.Time{}, awaitsJournal(p.log)
 		}

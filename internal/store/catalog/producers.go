@@ -34,7 +34,7 @@ func (c *Catalog) forgetProducers() (changed []*partition) {
 		more = idle > least
 		before := c.o.Log.Clock.Ago(idle)
 		for _, p := range partitions {
-			if own(p.log).ForgetProducers(before) > 0 {
+			if own(p.log).ForgetProducers(idle, before) > 0 {
 				changed = append(changed, p)
 			}
 		}

@@ -145,7 +145,7 @@ func IsPartitionFile(name string) bool {
 	_, ok := segment.ParseName(name)
 	ok = ok && strings.IndexByte(name, '.') == offsetDigits // others, such as 20260101.log, may belong to other programs
 	isOfOwnLog := name == logdir.PointsName || name == logdir.LockName || name == logdir.SpareName
-	return ok || isOfOwnLog || name == checkpoint.PartitionMetadataFile || name == checkpoint.LeaderEpochFile || name == segment.RewrittenName || name == segment.ProgressName
+	return ok || isOfOwnLog || name == checkpoint.PartitionMetadataFile || name == checkpoint.LeaderEpochFile || name == segment.RewrittenName || name == segment.ProgressName || name == segment.IdleName
 }
 
 // RemoveFile removes a file of the data directory durably, if there is one.

@@ -70,11 +70,11 @@ func fileText(e fs.DirEntry) string {
 		return "part of an unfinished compaction; opening the log completes or undoes it"
 	case ours && parsed.Suffix != segment.SuffixNone, name == segment.PreparedName:
 		return "left over; opening the log removes it"
-	case ours, name == segment.RewrittenName, name == segment.ProgressName, name == checkpoint.LeaderEpochFile, name == checkpoint.PartitionMetadataFile:
+	case ours, name == segment.RewrittenName, name == segment.ProgressName, name == segment.IdleName, name == checkpoint.LeaderEpochFile, name == checkpoint.PartitionMetadataFile:
 		return ""
 	case name == logdir.PointsName, name == logdir.LockName, name == logdir.SpareName:
 		return ""
-	case name == logdir.PointsName+".tmp", name == segment.RewrittenName+".tmp", name == segment.ProgressName+".tmp", name == checkpoint.LeaderEpochFile+".tmp", name == checkpoint.PartitionMetadataFile+".tmp", strings.HasSuffix(name, "index.tmp"), strings.HasSuffix(name, ".snapshot.tmp"):
+	case name == logdir.PointsName+".tmp", name == segment.RewrittenName+".tmp", name == segment.ProgressName+".tmp", name == segment.IdleName+".tmp", name == checkpoint.LeaderEpochFile+".tmp", name == checkpoint.PartitionMetadataFile+".tmp", strings.HasSuffix(name, "index.tmp"), strings.HasSuffix(name, ".snapshot.tmp"):
 		return "an unfinished write; it is never read"
 	case unacked:
 		return "a temporary copy of appends that a crash interrupted"
