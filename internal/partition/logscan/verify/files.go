@@ -123,11 +123,18 @@ func (v *verifier) concludePoints(end int64) {
 	if p.HighWatermark > end {
 		v.addFinding(finding(severity, storage.FindingPoints, v.src.Dir, -1, p.HighWatermark, beyondText("high watermark", p.HighWatermark, end, text)))
 	}
-	if p.LogStart > end && v.src.IsStartUnreached() && v.report.Batches > 0 {
-		v.addFinding(finding(storage.SeverityDamage, storage.FindingPoints, v.src.Dir, -1, p.LogStart, beyondText("log start", p.LogStart, end, "the partition is refused until that entry is corrected")))
-	} else if p.LogStart > end {
-		v.addFinding(finding(max(severity, storage.SeverityWarning), storage.FindingPoints, v.src.Dir, -1, p.LogStart, beyondText("log start", p.LogStart, end, "opening the log deletes all of it")))
+	if p.LogStart <= end {
+		return
 	}
+	switch {
+	case !v.src.IsStartUnreached():
+		severity, text = max(severity, storage.SeverityWarning), "opening the log deletes all of it"
+	case v.report.Batches > 0:
+		severity, text = storage.SeverityDamage, "the partition is refused until that entry is corrected"
+	default: // The entry may be that of a deleted topic with the same name.
+		severity, text = storage.SeverityWarning, "the log has no records, and continues at that start"
+	}
+	v.addFinding(finding(severity, storage.FindingPoints, v.src.Dir, -1, p.LogStart, beyondText("log start", p.LogStart, end, text)))
 }
 
 // beyondText describes a recorded point after the log end.
