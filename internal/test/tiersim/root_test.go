@@ -33,6 +33,8 @@ type rootEmergency struct {
 	localFrom   int64 // from here on, the disk had the records of events when it was damaged
 	hasPoint    bool  // a restore point had everything then
 	startsWrong bool  // the file of log starts may have earlier ones
+
+	lostProof string // the damaged one of the two files that show whose directory this is
 }
 
 func (e *emergency) runRoot() {
@@ -179,6 +181,13 @@ func (r *rootEmergency) damageRoot() {
 	path := filepath.Join(dir, name)
 	if _, err := r.files.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return
+	}
+	// Without both of these files, nothing shows that the directory is not Kafka's, and missing state topics are refused.
+	if name == datadir.ManifestFile || name == datadir.CleanerMarkFile {
+		if r.lostProof != "" && r.lostProof != name {
+			return
+		}
+		r.lostProof = name
 	}
 	r.count.Damages++
 	old, err := vfs.ReadFile(r.older, path, fileBytesMax)
