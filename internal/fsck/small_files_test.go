@@ -217,6 +217,26 @@ func TestCheckpoints_UpgradeOnAFullDisk(t *testing.T) {
 	}
 }
 
+// An old file has the start of a deleted topic with the same name.
+func TestCheckpoints_LogStartBeyondAnEmptyLog(t *testing.T) {
+	d, s := filled(t, oncelog.TopicConfig{})
+	d.ok(s.DeleteTopic(t.Context(), d.tp.Topic))
+	d.ok(s.CreateTopic(t.Context(), d.tp.Topic, oncelog.TopicConfig{}))
+	d.ok(s.Close(t.Context()))
+	d.setRootFile(checkpoint.LogStartFile, []byte("0\n1\nown 0 12\n"))
+	d.mustRepair()
+	s = d.open(oncelog.Options{})
+	d.put(s, "new", nil)
+	d.ok(s.Close(t.Context()))
+	s = d.open(oncelog.Options{})
+	keys, err := d.keys(s)
+	d.ok(errors.Join(err, s.Close(t.Context())))
+	if len(keys) != 1 {
+		t.Errorf("after a restart, the keys are %v", keys)
+	}
+	d.ok(d.image().Verified())
+}
+
 func TestCheckpoints_LogStartBeyondTheEndIsAnErrorForReaders(t *testing.T) {
 	for _, crashed := range []bool{false, true} {
 		d := trimmed(t, crashed)
