@@ -26,7 +26,7 @@ import (
 // or a repair gives up records. So each opening compares the store with the newest point, before it claims the
 // bucket. A store that has less begins a new history, and nothing expires the points that it leaves behind.
 //
-// Some points leave nothing on the disk that tells a loss from compaction or a deletion, such as those of an earlier
+// Some points leave nothing on the disk that separates a loss from compaction or a deletion, such as those of an earlier
 // release. A store that differs from such a point has most likely lost nothing. It continues its history, and keeps
 // only that point.
 
