@@ -383,13 +383,16 @@ func TestLimits_LateRetry(t *testing.T) {
 // TestLimits_ManyRefusedProducers: no second batch overtakes a refused first one, however many were refused.
 func TestLimits_ManyRefusedProducers(t *testing.T) {
 	b := newBounded(t, LimitOptions{Producers: 4}, 1)
+	b.want(0, "another topic", &kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "other", NumPartitions: 1, ReplicationFactor: 1}}})
 	for id := range int64(4) {
-		b.want(0, "a first batch", idempotent(t, 100+id, 0))
+		req := idempotent(t, 100+id, 0)
+		req.Topics[0].Topic = "other"
+		b.want(0, "a first batch", req)
 	}
 	for id := range int64(10) {
 		b.want(errorcode.NotEnoughReplicas, "a first batch at the limit", idempotent(t, 200+id, 0))
 	}
-	b.role().options.Limits.Producers = 100
+	b.want(0, "making room", &kmsg.DeleteTopicsRequest{TopicNames: []string{"other"}})
 	b.want(errorcode.NotEnoughReplicas, "a second batch", idempotent(t, 209, 1))
 	b.want(0, "the refused batch", idempotent(t, 209, 0))
 	b.want(0, "the second batch again", idempotent(t, 209, 1))
