@@ -54,10 +54,12 @@ func TestIntake_SmallerUploadsDoNotStopTheOldest(t *testing.T) {
 		sizes := append([]int{large}, slices.Repeat([]int{10}, 3*oldestEvery)...)
 		served := queueUp(t, in, sizes...)
 		in.AddBacklog(-101)
-		for turns := 1; <-served != large; turns++ {
-			if turns == oldestEvery {
-				t.Fatalf("the oldest upload had none of %d turns", turns)
-			}
+		var order []int
+		for range sizes {
+			order = append(order, <-served)
+		}
+		if turn := slices.Index(order, large); turn >= oldestEvery {
+			t.Errorf("%d smaller uploads went before the oldest", turn)
 		}
 	})
 }
