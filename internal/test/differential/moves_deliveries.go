@@ -71,6 +71,7 @@ func enqueueInTransaction(g *gen) {
 	records := 1 + g.IntN(3)
 	b := object{"producer": p.pid, "epoch": p.epoch, "sequence": p.next["$t/0"], "transactional": true, "records": records}
 	p.next["$t/0"] += records
+	g.shares.cuttable = g.shares.cuttable || records > 1
 	g.send("Produce", produceEnlists, object{"TransactionID": p.id, "Acks": -1, "TimeoutMillis": timeout,
 		"Topics": []any{object{"Topic": "$t", "Partitions": []any{object{"Partition": 0, "Records": []any{b}}}}}})
 }
@@ -240,7 +241,11 @@ func shareFetch(g *gen) {
 	request["MaxBytes"], request["MinBytes"] = 1<<20, g.IntN(2)
 	request["MaxRecords"], request["BatchSize"] = g.one(recordsMax, 1, 2, 3, 5, 10, 50), g.one(recordsMax, 1, 2, 5)
 	if version >= 2 {
-		request["ShareAcquireMode"] = g.IntN(2)
+		limited := g.IntN(2)
+		if g.shares.cuttable { // see limit-in-aborted-batch
+			limited = 0
+		}
+		request["ShareAcquireMode"] = limited
 	}
 	// Kafka fetches while it stores the acknowledgements, so these must not make more records available.
 	var partitions []place

@@ -64,6 +64,8 @@ type shareModel struct {
 	batches []any          // the base offsets in $t-0
 	fromEnd bool           // share.auto.offset.reset is latest
 	narrow  bool           // the group has few locks, and gets large batches
+
+	cuttable bool // a transaction has written a batch with several records
 }
 
 // worker is a member of the share group. The brokers let it fetch without being one.
