@@ -23,6 +23,12 @@ func (w *Writer) Needs(ctx context.Context, s tier.Session) (func(tier.Entry) bo
 	if err != nil {
 		return nil, err
 	}
+	w.tables.Range(func(n, _ any) bool {
+		if !slices.Contains(names, n.(Name)) {
+			w.tables.Delete(n)
+		}
+		return true
+	})
 	const none = math.MaxInt64
 	oldest := int64(none)
 	var kept []segmentSet
