@@ -89,7 +89,7 @@ func (v *Verifier) checkHints() {
 	if err := datadir.CheckRevision(v.FS, v.Dir); err != nil {
 		v.Note(storage.SeverityWarning, datadir.RevisionFile, "%v; an old copy of the manifest is accepted until the next startup writes the file again", err)
 	}
-	if err := datadir.CheckReceipt(v.FS, v.Dir); err != nil {
+	if _, err := datadir.ReadReceipt(v.FS, v.Dir); err != nil {
 		v.Note(storage.SeverityWarning, datadir.ReceiptFile, "%v; the store may continue under a new id in its bucket", err)
 	}
 }

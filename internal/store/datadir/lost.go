@@ -1,15 +1,11 @@
 package datadir
 
 import (
-	"errors"
-	"io/fs"
 	"path/filepath"
-	"regexp"
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/partition/leaderepoch"
 	"github.com/oncelog/oncelog/internal/partition/topic"
-	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -59,24 +55,6 @@ func (m *Manifest) EpochKey(tp topic.Partition) leaderepoch.Key {
 		k.ID = m.Topics[i].ID
 	}
 	return k
-}
-
-// ReceiptFile names the newest restore point of which the directory has lost nothing.
-const ReceiptFile = "oncelog.point"
-
-// receiptPattern matches the content of ReceiptFile: the id of a history, and that of a point.
-var receiptPattern = regexp.MustCompile(`^[0-9a-f]{16} [0-9]+-[0-9a-f]{8,}\n$`)
-
-// CheckReceipt returns an error if ReceiptFile exists, and is unreadable or malformed.
-func CheckReceipt(fsys vfs.FS, dir string) error {
-	text, err := vfs.ReadFile(fsys, filepath.Join(dir, ReceiptFile), RootFileMax)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err == nil && !receiptPattern.Match(text) {
-		return errors.New("it names no restore point")
-	}
-	return err
 }
 
 // LoseRecords makes partitions begin a new leader epoch at the next opening, and removes ReceiptFile. Call it

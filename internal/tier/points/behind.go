@@ -35,6 +35,7 @@ var errUnexplained = errors.New("the store cannot show that it has all of a rest
 
 // Compare implements tier.Points.
 func (w *Writer) Compare(ctx context.Context, b bucket.Bucket, owner tier.Owner) error {
+	w.lineage.inherit(owner.History, w.storedReceipt().Keeps)
 	n, p, err := loadNewest(ctx, b, owner.History)
 	if err != nil {
 		return err
@@ -44,7 +45,7 @@ func (w *Writer) Compare(ctx context.Context, b bucket.Bucket, owner tier.Owner)
 		w.uncompared.Store(nil)
 		return nil
 	}
-	w.lineage.inherit(n.History, p)
+	w.lineage.inherit(n.History, p.Keeps)
 	r := w.readReceipt(n, p)
 	if r == receiptNeedless && !owner.Cluster { // the point is from before the store has founded its cluster
 		r = receiptNone
@@ -69,7 +70,7 @@ func (w *Writer) compareBase(ctx context.Context) error {
 	if m.base == nil {
 		return nil
 	}
-	w.lineage.inherit(m.history, m.base)
+	w.lineage.inherit(m.history, m.base.Keeps)
 	n, _ := parseName(m.history, m.base.Name) // the point was loaded by that name
 	if n.Sequence <= w.lineage.reached(m.history).Sequence {
 		return nil
@@ -86,6 +87,20 @@ func (w *Writer) compareBase(ctx context.Context) error {
 	}
 	w.lineage.reach(n)
 	return nil
+}
+
+// keepUnread keeps the points after the base that the store has not written, and cannot read. They may be readable
+// later, or by a newer release, and then have more than the store.
+func (w *Writer) keepUnread() {
+	m := w.memory
+	reached := w.lineage.reached(m.history)
+	for _, n := range m.unread {
+		isOwn := n.Sequence <= reached.Sequence || !w.hasTriedReceipt && w.hasReceipt(n)
+		if !isOwn {
+			w.lineage.keep(n)
+		}
+	}
+	m.unread = nil
 }
 
 // followsMax limits point.Follows.

@@ -50,9 +50,9 @@ func (l *lineage) keep(n Name) {
 	l.kept[n] = true
 }
 
-// inherit keeps the points that a point of a history keeps.
-func (l *lineage) inherit(history tier.ID, p *point) {
-	for _, object := range p.Keeps {
+// inherit keeps the points that a point or a receipt keeps, if they belong to a history.
+func (l *lineage) inherit(history tier.ID, keeps []string) {
+	for _, object := range keeps {
 		if n, ok := parseName(history, object); ok {
 			l.keep(n)
 		}
@@ -78,7 +78,7 @@ func (l *lineage) withoutKept(s tier.Session, names []Name) (others []Name) {
 		}
 		l.reported[n] = true
 		l.report(storage.Event{Kind: storage.EventMaintenanceFailed, File: "delete the restore point " + n.ID(),
-			Err: fmt.Errorf("the store differed from that point of %s, and cannot show that only compaction or a deletion was the cause. "+
+			Err: fmt.Errorf("the store cannot show that it has lost nothing of that point of %s, because it differed from the point or could not read it. "+
 				"If its disk was set back or repaired, restore the point into another directory to get the lost records. "+
 				"It stays until you delete the object %s from %v", n.Time.UTC().Format(time.RFC3339), n.object(), s.Bucket)})
 	}

@@ -167,6 +167,69 @@ func TestWrite_KeepsAPointThatTheComparisonHasMissed(t *testing.T) {
 	}
 }
 
+// The process ends after it has written the receipt of the next point, and before that point names the kept one.
+func TestWrite_DecisionToKeepAPointOutlastsACrash(t *testing.T) {
+	s := newSite(t, true, oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact})
+	s.write(2, time.Minute)
+	files := s.disk().KillClone()
+	s.append(orders, []byte("only in the point"))
+	s.compact()
+	s.after(time.Minute)
+	newest := s.newestPoint()
+
+	s.startOn(files)
+	wrong := membucket.New()
+	s.bucket.SetFaults(func(r membucket.Request) (f membucket.Fault) {
+		if !strings.Contains(r.Name, "/points/") {
+			return f
+		}
+		if r.Op == membucket.OpPut {
+			f.Err = bucket.ErrDenied
+		}
+		f.Elsewhere, wrong = wrong, nil // the comparison misses the point
+		return f
+	})
+	if err := s.SyncTier(ctx); !errors.Is(err, bucket.ErrDenied) {
+		t.Fatalf("the round returns %v", err)
+	}
+	s.fill(orders, 4<<10, 1<<10)
+	s.compact()
+	s.startOn(s.disk().KillClone())
+	s.bucket.SetFaults(nil)
+	s.outlastRetention()
+	if got := values(t, s.restored(newest).Store, orders); !slices.Contains(got, "only in the point") {
+		t.Errorf("the point has the records %q", got)
+	}
+}
+
+// The bucket returns wrong bytes for the newest point until the store has written the next one.
+func TestWrite_KeepsAPointThatItCouldNotRead(t *testing.T) {
+	for _, setBack := range []bool{false, true} {
+		s := newSite(t, true, oncelog.TopicConfig{})
+		s.write(2, time.Minute)
+		files := s.disk().KillClone()
+		s.write(1, time.Minute)
+		newest, object := s.newestPoint(), slices.Max(s.objects("points"))
+		if !setBack {
+			files = s.disk().KillClone()
+		}
+		s.startOn(files)
+		s.bucket.SetFaults(func(r membucket.Request) membucket.Fault {
+			return membucket.Fault{Flip: r.Op == membucket.OpGet && r.Name == object}
+		})
+		s.append(quiet, []byte("a change"))
+		if err := s.SyncTier(ctx); err == nil || !strings.Contains(err.Error(), object) {
+			t.Fatalf("the round returns %v", err)
+		}
+		s.bucket.SetFaults(nil)
+		s.restart()
+		s.outlastRetention()
+		if s.hasPoint(newest) != setBack {
+			t.Errorf("set back: %v; the point stays: %v", setBack, s.hasPoint(newest))
+		}
+	}
+}
+
 func TestExpire_KeepsAPointThatItCannotReadWhileASegmentIsMissing(t *testing.T) {
 	s := newSite(t, true, oncelog.TopicConfig{SegmentBytes: 2 << 10})
 	s.grow()

@@ -24,6 +24,7 @@ type memory struct {
 	expected Name
 	newest   Name                    // of the last listing or upload; zero: there is none
 	base     *point                  // the newest point that could be read; nil: there is none
+	unread   []Name                  // the points after base, until the Writer has decided about them
 	earlier  map[tier.Key]*partition // those of base
 	current  bool                    // base is newest, has all its packs, and has exactly what is in saved
 	// unlisted is set until the points are listed after an upload, which may have gone to a wrong bucket.
@@ -82,6 +83,7 @@ func (m *memory) follow(ctx context.Context, s tier.Session) (names []Name, err 
 	if newest.Sequence < m.newest.Sequence {
 		m.lost = fmt.Errorf("%v had lost the newest restore point, %s, and has got a new one; make sure that it is not an old copy of the bucket", b, m.newest.ID())
 	}
+	m.unread = nil
 	for _, n := range slices.Backward(names) {
 		p, err := load(ctx, b, n)
 		if err == nil {
@@ -92,6 +94,7 @@ func (m *memory) follow(ctx context.Context, s tier.Session) (names []Name, err 
 		if !unreadable(err) {
 			return nil, err
 		}
+		m.unread = append(m.unread, n)
 	}
 	if _, err := m.listPacks(ctx, s); err != nil {
 		return nil, err

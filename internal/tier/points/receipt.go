@@ -2,39 +2,34 @@ package points
 
 import (
 	"context"
-	"fmt"
-	"path/filepath"
 	"strconv"
 	"strings"
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/store/datadir"
-	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // Before a single store publishes a point, it writes a receipt to its directory. An older snapshot of the disk has
 // an older receipt, and a repair removes it. So the receipt shows that the disk has lost nothing of a point, even
 // after compaction has removed the records that could be compared.
-
-// receiptBytesMax limits what is read of the file.
-const receiptBytesMax = 1 << 10
-
-func (w *Writer) receiptPath() string { return filepath.Join(w.o.Dir, datadir.ReceiptFile) }
+//
+// A receipt also stands for all earlier points, except for the kept ones. It names those, because its own point,
+// which names them too, may never be published.
 
 // writeReceipt records that the disk has all of a point, and reports whether it could. A point matters most when
 // the disk is full or fails, so it is then published without a receipt.
 //
 // If the disk hangs, the write goes on alone when ctx ends. No other one begins until it has returned, so an older
 // receipt never replaces a newer one.
-func (w *Writer) writeReceipt(ctx context.Context, n Name) bool {
+func (w *Writer) writeReceipt(ctx context.Context, n Name, keeps []string) bool {
 	if w.o.Cluster || !w.writingReceipt.CompareAndSwap(false, true) {
 		return false
 	}
 	w.hasTriedReceipt = true
-	text := fmt.Appendf(nil, "%v %s\n", n.History, n.ID())
+	r := datadir.Receipt{History: n.History.String(), Point: n.ID(), Keeps: keeps}
 	_, err := wait.Run(ctx, func() error {
 		defer w.writingReceipt.Store(false)
-		return vfs.Replace(w.o.FS, w.receiptPath(), text)
+		return datadir.WriteReceipt(w.o.FS, w.o.Dir, r)
 	})
 	return err == nil
 }
@@ -66,18 +61,20 @@ func (w *Writer) readReceipt(n Name, p *point) receipt {
 
 // hasReceipt reports whether the disk has the receipt of a point, or a later one.
 func (w *Writer) hasReceipt(n Name) bool {
-	text, err := vfs.ReadFile(w.o.FS, w.receiptPath(), receiptBytesMax)
-	if err != nil {
-		return false
-	}
-	history, id, _ := strings.Cut(strings.TrimSpace(string(text)), " ")
-	number, _, _ := strings.Cut(id, "-")
+	r := w.storedReceipt()
+	number, _, _ := strings.Cut(r.Point, "-")
 	sequence, err := strconv.ParseInt(number, 10, 64)
-	if err != nil || history != n.History.String() || sequence < n.Sequence {
+	if err != nil || r.History != n.History.String() || sequence < n.Sequence {
 		return false
 	}
-	if sequence == n.Sequence && id != n.ID() { // an earlier attempt has left it, which had less and was not published
+	if sequence == n.Sequence && r.Point != n.ID() { // an earlier attempt has left it, which had less and was not published
 		return false
 	}
 	return true
+}
+
+// storedReceipt returns the receipt on the disk, or zero.
+func (w *Writer) storedReceipt() datadir.Receipt {
+	r, _ := datadir.ReadReceipt(w.o.FS, w.o.Dir) // one that cannot be read shows as little as a missing one
+	return r
 }

@@ -102,7 +102,7 @@ func (w *sweeper) sweepIfDue(ctx context.Context, s tier.Session, m *memory, l *
 		switch p, err := load(ctx, s.Bucket, n); {
 		case err == nil:
 			w.note(n, p)
-			l.inherit(n.History, p)
+			l.inherit(n.History, p.Keeps)
 		case unreadable(err):
 			unread = cmp.Or(unread, fmt.Errorf("%w; no packs are deleted until it has expired, or you delete it", err))
 		default:

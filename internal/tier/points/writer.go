@@ -152,6 +152,7 @@ func (w *Writer) save(ctx context.Context, s tier.Session) error {
 	if err := w.compareBase(ctx); err != nil {
 		return err
 	}
+	w.keepUnread()
 	c, err := w.cut(ctx, s)
 	if err != nil {
 		return err
@@ -176,7 +177,7 @@ func (w *Writer) save(ctx context.Context, s tier.Session) error {
 	if err := ctx.Err(); err != nil { // the directory may no longer belong to this store
 		return err
 	}
-	p.Receipt = w.writeReceipt(ctx, n)
+	p.Receipt = w.writeReceipt(ctx, n, p.Keeps)
 	if err := ctx.Err(); err != nil {
 		return err
 	}
