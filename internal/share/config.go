@@ -96,7 +96,15 @@ func (c *Coordinator) SetPolicy(p Policy) { c.policy.Store(&p) }
 // attachment stands for the open queues of a group.
 type attachment struct {
 	config Config
+	alone  Config // what applies to the group without a policy; every operation on a record asks for it
 	queues int
+}
+
+// over returns the configuration that applies to the group if base applies without its queues.
+func (a *attachment) over(base Config) Config {
+	config := a.config.over(base)
+	config.lettersOfQueue = a.config.DeadLetterTopic != ""
+	return config
 }
 
 // Attach registers an open queue of a group until detach is called. The fields that are set in config
@@ -113,7 +121,10 @@ func (c *Coordinator) Attach(group string, config Config) (detach func(), err er
 	if config.over(a.config) != a.config.over(config) {
 		return nil, fmt.Errorf("%w: group %q has an open queue with other settings; use the same for all its queues", ErrConfig, group)
 	}
-	c.setAttachmentLocked(group, attachment{config.over(a.config), a.queues + 1})
+	a.config = config.over(a.config)
+	a.alone = a.over(defaults)
+	a.queues++
+	c.setAttachmentLocked(group, a)
 	c.worker.wake() // letters may have waited for a configuration
 	return sync.OnceFunc(func() {
 		c.mu.Lock()
@@ -153,15 +164,18 @@ func (c *Coordinator) Config(group string) Config {
 // config is Config, and reports whether it is known to be that of the group. A policy answers for every
 // name, also for a closed queue with other settings, so it counts only for a group that the broker has served.
 func (c *Coordinator) config(group string, served bool) (config Config, known bool) {
-	config = defaults
-	if p := c.policy.Load(); p != nil && p.Config != nil {
-		config, known = p.Config(group).over(config), served
+	a, open := c.attachments()[group]
+	p := c.policy.Load()
+	hasPolicy := p != nil && p.Config != nil
+	switch {
+	case hasPolicy && open:
+		return a.over(p.Config(group).over(defaults)), true
+	case hasPolicy:
+		return p.Config(group).over(defaults), served
+	case open:
+		return a.alone, true
 	}
-	if a, open := c.attachments()[group]; open {
-		config, known = a.config.over(config), true
-		config.lettersOfQueue = a.config.DeadLetterTopic != ""
-	}
-	return config, known
+	return defaults, false
 }
 
 func checkGroup(group string) error {
