@@ -75,17 +75,17 @@ func (p *pool) isBlameless(j *poolJob, err error) bool {
 		return true
 	}
 	stopped, found := errors.AsType[*producerError](err)
-	return found && !j.mayHaveStopped(stopped)
+	return found && !stopped.mayBeCausedBy(p.began(j))
 }
 
-// mayHaveStopped reports whether the job may be the reason why a producer has stopped. That is so if the producer is
+// mayBeCausedBy reports whether the attempt that began at a time may have stopped the producer. It may if the producer is
 // younger than the attempt, or if the attempt was so long that a transaction can have fenced it by its timeout.
-func (j *poolJob) mayHaveStopped(e *producerError) bool {
-	if e.producer.created.After(j.began) {
+func (e *producerError) mayBeCausedBy(began time.Time) bool {
+	if e.producer.created.After(began) {
 		return true
 	}
 	timeout := cmp.Or(e.producer.o.TransactionTimeout, time.Minute)
-	return isAny(e, fencings) && time.Since(j.began) >= timeout
+	return isAny(e, fencings) && time.Since(began) >= timeout
 }
 
 // hasStopped reports whether the store is being closed, or its term as the leader of a cluster has ended.

@@ -18,7 +18,7 @@ func init() {
 			p.stop() // A pool that takes no more jobs does not pause after this one.
 			return handle(tx)
 		}
-		p.fail((&poolWorker{pool: p, producer: producer.(*Producer)}).process(d))
+		p.fail((&poolWorker{pool: p, producer: producer.(*Producer), attempts: ctx}).process(d))
 		return p.err
 	}
 }

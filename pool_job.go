@@ -36,7 +36,6 @@ func (e *jobError) Unwrap() error { return e.error }
 type poolJob struct {
 	tx    *Txn                // the transaction that the handler gets; nil: the delivery is not from a pool
 	moved atomic.Pointer[Txn] // the other transaction in which the handler has accepted the job, or nil
-	began time.Time
 
 	stalledBefore int64 // the total of the pool's stallMeter when the attempt began
 
@@ -58,6 +57,12 @@ func (j *poolJob) ended() error {
 		return context.DeadlineExceeded
 	}
 	return nil
+}
+
+// began returns when the attempt's handler was called.
+func (p *pool) began(j *poolJob) time.Time {
+	deadline, _ := j.ctx.Deadline()
+	return deadline.Add(-p.o.JobTimeout)
 }
 
 // moveTo ends the job's own transaction if another one accepts the job. Its records could then no longer be

@@ -21,6 +21,10 @@ type poolWorker struct {
 	id       string    // the transactional id that it has claimed
 	producer *Producer // nil: a new one is needed. Only work uses it, except while the handler runs
 
+	// attempts ends with working, and is the parent of the attempts' contexts. Each child takes its parent's lock
+	// twice, so the workers do not share one.
+	attempts context.Context
+
 	held     atomic.Pointer[Delivery] // the job of process, also before and after its handler
 	replaced atomic.Bool              // supervise has returned, so work must take no more jobs
 
@@ -102,7 +106,7 @@ func (w *poolWorker) check() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if a := w.attempt; a.job != nil {
-		if patience := stallPatience(w.o.JobTimeout); time.Since(a.job.pool.began) >= patience/2 {
+		if patience := stallPatience(w.o.JobTimeout); time.Since(w.began(&a.job.pool)) >= patience/2 {
 			w.stalls.sample(w.store, patience)
 		}
 		err := a.ctx.Err()
@@ -210,7 +214,6 @@ func (w *poolWorker) receive() (*Delivery, error) {
 // process makes one attempt at a job. It returns an error only if the pool cannot go on.
 func (w *poolWorker) process(job *Delivery) error {
 	job.held.Kept = true
-	job.pool.began = time.Now()
 	job.pool.stalledBefore = w.stalls.total.Load()
 	w.held.Store(job)
 	defer w.held.Store(nil)
@@ -225,7 +228,7 @@ func (w *poolWorker) process(job *Delivery) error {
 		return w.postpone(job, err)
 	}
 	a := attempt{job: job}
-	a.ctx, a.cancel = context.WithTimeout(w.working, w.o.JobTimeout)
+	a.ctx, a.cancel = context.WithTimeout(w.attempts, w.o.JobTimeout)
 	defer a.cancel()
 	job.pool.ctx = a.ctx
 	failure := errInterrupted
