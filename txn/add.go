@@ -82,7 +82,7 @@ func (c *Coordinator) add(ctx context.Context, id string, p batch.Producer, list
 	// coordinator would never end that transaction, nor notice a loss where data is only
 	// in the page cache and the record was not durable. A concurrent call may just have
 	// added the partition, so the barrier is needed even if there was nothing to log.
-	if err := c.barrier(ctx, id, nil, list); err != nil {
+	if err := c.barrier(ctx, c.statePartitionOf(id), nil, list); err != nil {
 		return fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
 	return nil

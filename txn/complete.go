@@ -17,6 +17,7 @@ import (
 type completion struct {
 	entry *entry
 	id    string
+	n     int // partition of the transaction log that has id
 	t     Transaction
 	log   *log.Log          // log that has the decision
 	left  []topic.Partition // partitions that have no marker yet
@@ -39,7 +40,8 @@ func (k *completion) release() {
 // claim acquires the exclusive right to complete the decided transaction of id. It
 // returns nil if there is none or another goroutine holds the right. complete releases it.
 func (c *Coordinator) claim(id string, again bool) *completion {
-	s, p := c.shard(id), &c.states[c.statePartitionOf(id)]
+	n := c.statePartitionOf(id)
+	s, p := c.shard(id), &c.states[n]
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e := s.entries[id]
@@ -49,6 +51,7 @@ func (c *Coordinator) claim(id string, again bool) *completion {
 	e.completing = true
 	k := completions.Get().(*completion)
 	k.entry, k.id, k.t, k.log, k.again = e, id, e.t, p.log.Load(), again
+	k.n = n
 	k.durable = e.durable
 	k.left = append(k.left[:0], e.left...)
 	return k
@@ -71,7 +74,7 @@ func (c *Coordinator) complete(ctx context.Context, k *completion, wait bool) (d
 		return true, busy
 	}
 	c.haltIfFinal()
-	s, p := c.shard(k.id), &c.states[c.statePartitionOf(k.id)]
+	s, p := c.shard(k.id), &c.states[k.n]
 	s.mu.Lock()
 	k.entry.completing = false
 	if p.log.Load() == k.log { // otherwise the entry may have another decision
@@ -164,16 +167,16 @@ func (c *Coordinator) mark(k *completion, tp topic.Partition, m batch.Marker, wa
 // logCompletion writes the completion of a transaction to the transaction log, and
 // releases the claim if that succeeds.
 func (c *Coordinator) logCompletion(ctx context.Context, k *completion) bool {
-	if c.orderPartitions(ctx, k.id, k.t.Partitions, k.durable) != nil {
+	if c.orderPartitions(ctx, k.n, k.t.Partitions, k.durable) != nil {
 		return false
 	}
 	target := decideComplete(&k.t, c.now())
-	at, err := c.write(ctx, k.id, k.log, &target, k.durable)
+	at, err := c.write(ctx, k.id, k.n, k.log, &target, k.durable)
 	if err != nil {
 		return false
 	}
 	k.ends = append(k.ends, at)
-	s, p := c.shard(k.id), &c.states[c.statePartitionOf(k.id)]
+	s, p := c.shard(k.id), &c.states[k.n]
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if p.log.Load() != k.log { // the log was read again meanwhile, and its state is newer

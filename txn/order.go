@@ -14,12 +14,12 @@ import (
 // That is as safe as the transaction log, or as DurabilityFsync for a durable end: one whose
 // caller asks for that level.
 
-// barrier calls Participants.Barrier for partitions and the partition of the transaction
-// log that has id, before records are published there or in the partitions next.
-func (c *Coordinator) barrier(ctx context.Context, id string, partitions, next []topic.Partition) error {
+// barrier calls Participants.Barrier for partitions and partition n of the transaction
+// log, before records are published there or in the partitions next.
+func (c *Coordinator) barrier(ctx context.Context, n int, partitions, next []topic.Partition) error {
 	b := barriers.Get().(*barrierSet)
 	defer barriers.Put(b)
-	b.set = append(append(b.set[:0], partitions...), c.states[c.statePartitionOf(id)].Partition)
+	b.set = append(append(b.set[:0], partitions...), c.states[n].Partition)
 	return c.p.Barrier(ctx, b.set, next)
 }
 
@@ -27,31 +27,31 @@ type barrierSet struct{ set []topic.Partition }
 
 var barriers = sync.Pool{New: func() any { return new(barrierSet) }}
 
-// orderPartitions keeps the next record of id from surviving a crash without what the
-// partitions have now.
-func (c *Coordinator) orderPartitions(ctx context.Context, id string, partitions []topic.Partition, durable bool) error {
-	if c.exceedsBarrier(id, durable) {
+// orderPartitions keeps the next record in partition n of the transaction log from surviving a
+// crash without what the partitions have now.
+func (c *Coordinator) orderPartitions(ctx context.Context, n int, partitions []topic.Partition, durable bool) error {
+	if c.exceedsBarrier(n, durable) {
 		if err := c.syncPartitions(ctx, partitions); err != nil {
 			return err
 		}
 	}
-	return c.barrier(ctx, id, partitions, nil)
+	return c.barrier(ctx, n, partitions, nil)
 }
 
 // orderDecision keeps the markers of a transaction from surviving a crash without its decision.
 func (c *Coordinator) orderDecision(ctx context.Context, k *completion) error {
-	if c.exceedsBarrier(k.id, k.durable) {
+	if c.exceedsBarrier(k.n, k.durable) {
 		if err := k.log.Sync(ctx); err != nil {
 			return err
 		}
 	}
-	return c.barrier(ctx, k.id, nil, k.left)
+	return c.barrier(ctx, k.n, nil, k.left)
 }
 
 // exceedsBarrier reports whether an end needs more than Participants.Barrier, which does not
 // prepare for a power loss if the transaction log is at DurabilityOS.
-func (c *Coordinator) exceedsBarrier(id string, durable bool) bool {
-	return durable && c.states[c.statePartitionOf(id)].log.Load().Config().Durability != log.DurabilityFsync
+func (c *Coordinator) exceedsBarrier(n int, durable bool) bool {
+	return durable && c.states[n].log.Load().Config().Durability != log.DurabilityFsync
 }
 
 // syncer is implemented by Participants that can sync logs side by side.

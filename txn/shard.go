@@ -146,7 +146,8 @@ func (c *Coordinator) each(do func(*entry)) {
 // decision, with its producer ids, and the position after the record. The position has no
 // log if there was nothing to log.
 func (c *Coordinator) change(ctx context.Context, id string, decide func(subject) (decision, error)) (decision, position, error) {
-	s, p := c.shard(id), &c.states[c.statePartitionOf(id)]
+	n := c.statePartitionOf(id)
+	s, p := c.shard(id), &c.states[n]
 	s.mu.Lock()
 	if p.unsure.Load() {
 		s.mu.Unlock()
@@ -164,7 +165,7 @@ func (c *Coordinator) change(ctx context.Context, id string, decide func(subject
 	e.pending, e.changing = d.target.State, true
 	s.mu.Unlock()
 
-	at, err := c.logDecision(ctx, id, l, &d)
+	at, err := c.logDecision(ctx, id, n, l, &d)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e.changing = false
@@ -193,7 +194,7 @@ func (c *Coordinator) change(ctx context.Context, id string, decide func(subject
 
 // logDecision assigns a new producer id if the decision needs one, orders the committed
 // data before the record, and publishes the record.
-func (c *Coordinator) logDecision(ctx context.Context, id string, l *log.Log, d *decision) (position, error) {
+func (c *Coordinator) logDecision(ctx context.Context, id string, n int, l *log.Log, d *decision) (position, error) {
 	var err error
 	switch {
 	case d.prepares:
@@ -215,22 +216,22 @@ func (c *Coordinator) logDecision(ctx context.Context, id string, l *log.Log, d 
 			d.target.Producer.ID = fresh
 		}
 	}
-	at, err := c.logInOrder(ctx, id, l, d)
+	at, err := c.logInOrder(ctx, id, n, l, d)
 	if err == errNoFirsts {
 		d.durable = true
-		return c.logInOrder(ctx, id, l, d)
+		return c.logInOrder(ctx, id, n, l, d)
 	}
 	return at, err
 }
 
 // logInOrder publishes the record of a decision, after the data that it commits.
-func (c *Coordinator) logInOrder(ctx context.Context, id string, l *log.Log, d *decision) (position, error) {
+func (c *Coordinator) logInOrder(ctx context.Context, id string, n int, l *log.Log, d *decision) (position, error) {
 	if d.target.State == PrepareCommit {
-		if err := c.orderPartitions(ctx, id, d.target.Partitions, d.durable); err != nil {
+		if err := c.orderPartitions(ctx, n, d.target.Partitions, d.durable); err != nil {
 			return position{}, fmt.Errorf("%w: order the data before its commit: %w", ErrUnavailable, err)
 		}
 	}
-	return c.write(ctx, id, l, &d.target, d.durable)
+	return c.write(ctx, id, n, l, &d.target, d.durable)
 }
 
 // breaks returns the reason why a transition is invalid, or "".

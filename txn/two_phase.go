@@ -35,7 +35,7 @@ func (c *Coordinator) Prepare(ctx context.Context, id string, p batch.Producer, 
 		return "", err
 	}
 	if len(o.Consumed) > 0 {
-		if err := c.orderPartitions(ctx, id, o.Consumed, true); err != nil {
+		if err := c.orderPartitions(ctx, c.statePartitionOf(id), o.Consumed, true); err != nil {
 			return "", fmt.Errorf("%w: make the consumed records durable: %w", ErrUnavailable, err)
 		}
 	}
@@ -155,7 +155,7 @@ func (c *Coordinator) secure(ctx context.Context, id string, t *Transaction) (er
 	if t.twoPhase.extents, err = c.extentsOf(t); err != nil {
 		return err
 	}
-	if err := c.orderPartitions(ctx, id, t.Partitions, true); err != nil {
+	if err := c.orderPartitions(ctx, c.statePartitionOf(id), t.Partitions, true); err != nil {
 		return fmt.Errorf("%w: make the records durable: %w", ErrUnavailable, err)
 	}
 	return c.mayPrepare(t.Partitions)

@@ -12,9 +12,9 @@ import (
 	"github.com/oncelog/oncelog/log"
 )
 
-// write publishes a record in the log from which the state of an id was read. After an
-// error with an unknown outcome, the log is read again before the next decision.
-func (c *Coordinator) write(ctx context.Context, id string, l *log.Log, t *Transaction, durable bool) (position, error) {
+// write publishes a record in the log from which the state of an id was read, which is partition n of the
+// transaction log. After an error with an unknown outcome, the log is read again before the next decision.
+func (c *Coordinator) write(ctx context.Context, id string, n int, l *log.Log, t *Transaction, durable bool) (position, error) {
 	t.V0, t.more = t.V0 && c.writesV0(), moreTags{}
 	t.isCut = t.isCut && t.State == Ongoing
 	w := statetopic.NewWriter()
@@ -24,12 +24,12 @@ func (c *Coordinator) write(ctx context.Context, id string, l *log.Log, t *Trans
 		return position{}, err
 	}
 	if t.inDoubt() && t.NextEpoch >= 0 { // a takeover, which must be as possible as a decision
-		return c.publish(ctx, c.statePartitionOf(id), l, b, reserves[Empty])
+		return c.publish(ctx, n, l, b, reserves[Empty])
 	}
 	if most := l.Config().BatchMost(); t.State == Ongoing && len(b)+decisionBytes > most {
 		return position{}, fmt.Errorf("%w: %d take a record of %d bytes, the transaction log takes %d", ErrTooManyPartitions, len(t.Partitions), len(b), most)
 	}
-	return c.publish(ctx, c.statePartitionOf(id), l, b, reserves[t.State])
+	return c.publish(ctx, n, l, b, reserves[t.State])
 }
 
 // reserves has the reserved space that records of each state may use on a full disk, so
