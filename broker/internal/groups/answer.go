@@ -38,11 +38,17 @@ func (c *Coordinator) Ask(ctx context.Context, name string, client net.Addr,
 	}
 	w := &Answer{ready: make(chan struct{})}
 	e := event(w)
-	if heartbeat, ok := e.(*membership.ShareHeartbeat); ok {
-		if heartbeat.HasOffsets, err = c.hasOnlyOffsets(ctx, g); err != nil {
-			c.unlock(g)
-			return nil, err
+	switch e := e.(type) {
+	case *membership.ShareHeartbeat:
+		e.HasOffsets, err = c.hasOnlyOffsets(ctx, g)
+	case *membership.Join:
+		if e.MemberID != "" {
+			e.HasOffsets, err = c.hasOnlyOffsets(ctx, g)
 		}
+	}
+	if err != nil {
+		c.unlock(g)
+		return nil, err
 	}
 	refused := c.run(g, e)
 	c.unlock(g)

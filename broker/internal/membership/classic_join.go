@@ -17,6 +17,9 @@ type Join struct {
 	Protocols            []Protocol
 	NeedsID              bool // since version 4 a dynamic member gets its id before it joins
 	SkipsAssignment      bool // since version 9 a leader can be asked not to assign
+	// HasOffsets is set if a group without records of its own has committed offsets, and so is an empty classic group.
+	// It matters only with a MemberID.
+	HasOffsets bool
 }
 
 // Joined answers a Join.
@@ -64,7 +67,11 @@ func (e *Join) step(g *Group) {
 func (g *Group) joinClassic(e *Join) {
 	c := g.classic
 	if c == nil && e.MemberID != "" {
-		g.refuseJoin(e, UnknownMemberID)
+		code := UnknownMemberID
+		if e.HasOffsets && !new(classic).supports(e.ProtocolType, e.Protocols) {
+			code = InconsistentProtocol
+		}
+		g.refuseJoin(e, code)
 		return
 	}
 	if code := g.admit(e.bytes(c)); code != OK {
