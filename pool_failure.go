@@ -78,8 +78,8 @@ func (p *pool) isBlameless(j *poolJob, err error) bool {
 	return found && !stopped.mayBeCausedBy(p.began(j))
 }
 
-// mayBeCausedBy reports whether the attempt that began at a time may have stopped the producer. It may if the producer is
-// younger than the attempt, or if the attempt was so long that a transaction can have fenced it by its timeout.
+// mayBeCausedBy reports whether an attempt may have stopped the producer. That is so if the producer was created after
+// the attempt began, or if the attempt was so long that a transaction can have fenced it by its timeout.
 func (e *producerError) mayBeCausedBy(began time.Time) bool {
 	if e.producer.created.After(began) {
 		return true

@@ -67,6 +67,7 @@ func (e *Join) step(g *Group) {
 func (g *Group) joinClassic(e *Join) {
 	c := g.classic
 	if c == nil && e.MemberID != "" {
+		// For Kafka a group with only offsets exists and is empty, so the protocol is checked before the member id.
 		code := UnknownMemberID
 		if e.HasOffsets && !new(classic).supports(e.ProtocolType, e.Protocols) {
 			code = InconsistentProtocol
