@@ -29,8 +29,7 @@
 // in a panic, so it looks for that in its call stack, and then counts as a crash.
 //
 // The gate lets the records that meet crashes repeatedly run alone. Such a suspect waits up to gatePatience for
-// the running records, and then runs next to them. Its own queue waits as long for it, but during its last
-// delivery until that ends.
+// the running records, and then runs next to them. Its own queue waits as long for it.
 //
 // A lock does not run while a record waits for a flush before its delivery, and a pool renews it until the
 // commit has pinned it. A stalled disk therefore uses up no attempts.

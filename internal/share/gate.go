@@ -8,7 +8,7 @@ import (
 
 const (
 	// gatePatience is how long, in ms, suspects hold back other queues in all. It is also how long a queue waits for
-	// each of its own suspects that is not at its last delivery, and how long a suspect waits for running records.
+	// each of its own suspects, and how long a suspect waits for running records.
 	gatePatience = 10_000
 	// panicTime is how long, in ms, a panic may take to end the process.
 	panicTime = 5_000
@@ -16,12 +16,13 @@ const (
 
 // gate lets suspects run alone among all queues of a store, so that the next crash shows which record causes it.
 //
-// Other queues wait only once, however many suspects there are and however long they take. The first record that
-// they take afterwards ends the suspect's time alone, so a crash then gives nothing up. A job that always crashes
-// that late would run for ever, so a final suspect stays marked as alone next to records that are no suspects.
+// A suspect may hang, so its own queue waits for it only for gatePatience. Other queues wait only once, however many
+// suspects there are. The first record that begins afterwards ends the suspect's time alone, so a crash then gives
+// nothing up.
 //
-// A suspect is final after three last deliveries whose crashes came too late. The suspects of other queues wait
-// for its next delivery, because two suspects cannot be distinguished otherwise.
+// A job that always crashes that late would run for ever. So a suspect is final after three last deliveries whose
+// crashes came too late, and stays marked as alone next to records that are no suspects. All other suspects wait for
+// that delivery, because two suspects cannot be distinguished otherwise.
 type gate struct {
 	// unsaved has the partitions in which a last delivery has ended, or no longer runs alone. Until that is durable,
 	// a crash would be blamed on it. Each change makes a new list.
@@ -29,9 +30,10 @@ type gate struct {
 
 	mu          sync.Mutex // leaf; guards the rest
 	total       load
-	solo        bool       // a suspect began while nothing ran, and the others wait for it
+	solo        bool       // a suspect began alone, and the others wait for it
 	last        *Partition // of that suspect, if this is its last delivery
 	final       bool       // see delivery.Suspect; set only with last
+	mixed       bool       // a suspect that is not final may be running
 	queue       Key        // of the latest such suspect, with the index 0
 	until       int64      // when the patience of that queue ends; 0: it has not begun
 	othersUntil int64      // the same for all other queues
@@ -53,9 +55,11 @@ func (g *gate) changeLocked(old *load, now load) {
 	g.total.alone += now.alone - old.alone
 	g.total.suspects += now.suspects - old.suspects
 	*old = now
+	g.mixed = g.mixed && g.total.running > 0
 	lastEnded := g.last != nil && g.total.alone == 0
 	if g.solo && (g.total.running == 0 || lastEnded) {
 		g.endSoloLocked()
+		g.until = 0
 	}
 	if g.isOpenLocked() {
 		g.queue, g.until, g.othersUntil = Key{}, 0, 0
@@ -87,33 +91,30 @@ func (g *gate) admitsLocked(p *Partition, suspect bool) bool {
 	if g.until == 0 {
 		g.until = now + gatePatience
 	}
-	switch {
-	case g.isOtherLocked(p) && now >= g.othersUntil:
-		return true
-	case g.last != nil:
-		return false
-	case now >= g.until:
-		g.solo = false
-		return true
-	}
-	return suspect && g.total.running == 0
+	waited := now >= g.until || (g.isOtherLocked(p) && now >= g.othersUntil)
+	return waited || (suspect && g.total.running == 0)
 }
 
-// beginSoloLocked records that a suspect has begun while nothing ran. last is set if a crash gives it up.
-func (g *gate) beginSoloLocked(p *Partition, last, final bool) {
-	g.solo = true
-	g.queue = Key{Group: p.key.Group, Topic: p.key.Topic}
-	g.until = p.rules.Now + gatePatience
-	if last {
-		g.last, g.final = p, final
-	}
+// blamesLocked reports whether a crash gives a record up if it begins now.
+func (g *gate) blamesLocked(c choice, now int64) bool {
+	alone := g.total.running == 0 || (c.Final && !g.mixed)
+	return c.Last && alone && now >= g.doubt
 }
 
-// beginOtherLocked records that a record has begun that does not run alone.
-func (g *gate) beginOtherLocked() {
-	if g.solo && !g.final {
+// beginLocked records that a record has begun. blamed is the result of blamesLocked.
+func (g *gate) beginLocked(p *Partition, c choice, blamed bool) {
+	solo := blamed || (c.suspect && g.total.running == 0)
+	if solo {
+		g.solo = true
+		g.queue = Key{Group: p.key.Group, Topic: p.key.Topic}
+		g.until = p.rules.Now + gatePatience
+	} else if g.solo && !g.final {
 		g.endSoloLocked()
 	}
+	if blamed {
+		g.last, g.final = p, c.Final
+	}
+	g.mixed = g.mixed || (c.suspect && !g.final)
 }
 
 func (g *gate) endSoloLocked() {
@@ -124,7 +125,7 @@ func (g *gate) endSoloLocked() {
 		}
 		g.unsaved.Store(&list)
 	}
-	g.solo, g.last, g.final, g.until = false, nil, false, 0
+	g.solo, g.last, g.final = false, nil, false
 }
 
 // Panicked records that a job has panicked, and has counted its own delivery. The records that begin

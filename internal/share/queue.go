@@ -97,7 +97,7 @@ type choice struct {
 	suspect bool
 	room    bool // the window has the offset, or may take it
 	gated   bool // the gate holds it back
-	passes  bool // it passes suspects that wait for the final suspect of another queue
+	passes  bool // it passes suspects that wait for a final suspect
 }
 
 // chooseLocked returns the next record for a queue. The caller holds mu and the gate's lock.
@@ -108,7 +108,7 @@ func (p *Partition) chooseLocked() (c choice) {
 	switch {
 	case !c.suspect:
 		c.Offset, c.room = p.window.NextForQueue(&p.rules)
-	case g.final && g.isOtherLocked(p):
+	case g.final:
 		c = choice{passes: true}
 		c.Offset, c.room = p.window.NextPastSuspects(&p.rules)
 	default:
@@ -166,13 +166,10 @@ func (p *Partition) AcquireOne(o Owner, from int64, spans []Span) (a Acquired, o
 		if !c.room || c.gated || c.Offset < from || c.Offset > spans[len(spans)-1].Last {
 			break
 		}
-		solo := c.suspect && g.total.running == 0
-		last := solo && c.Last && p.rules.Now >= g.doubt
-		a, ok = p.window.AcquireOne(&p.rules, o, c.Offset, spans, last)
-		if ok && solo {
-			g.beginSoloLocked(p, last, c.Final)
-		} else if ok {
-			g.beginOtherLocked()
+		blamed := g.blamesLocked(c, p.rules.Now)
+		a, ok = p.window.AcquireOne(&p.rules, o, c.Offset, spans, blamed)
+		if ok {
+			g.beginLocked(p, c, blamed)
 		}
 	}
 	g.changeLocked(&p.load, p.loadLocked())

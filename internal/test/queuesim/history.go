@@ -62,6 +62,8 @@ const (
 	lockTimeout        = 1000 // ms
 	transactionTimeout = 3000
 	suspectPatience    = 10_000
+	// sharedLastDeliveries is how many last deliveries may crash next to other records before a crash counts anyway.
+	sharedLastDeliveries = 3
 )
 
 // history is the state of one history.

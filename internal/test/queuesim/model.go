@@ -235,7 +235,9 @@ func (h *history) crashed(r *record, lossy bool) {
 		h.count.CrashesCounted++
 	}
 	if l != nil {
-		if r.suspect, r.countMost = true, max(r.countMost, l.delivery.Count); l.alone || !l.ended && h.mayFailNow(l) {
+		r.suspect, r.countMost = true, max(r.countMost, l.delivery.Count)
+		final := l.delivery.Count >= h.queueOptions.DeliveryLimit+sharedLastDeliveries
+		if l.alone || final || (!l.ended && h.mayFailNow(l)) {
 			h.failed(l)
 		}
 		l.spared = true

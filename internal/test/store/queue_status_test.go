@@ -158,3 +158,61 @@ func TestQueue_LateCrashNextToOtherQueue(t *testing.T) {
 		}
 	})
 }
+
+// TestQueue_HungSuspect: new jobs go on within 10 s, however often the process is killed while a job hangs.
+func TestQueue_HungSuspect(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := oncelog.QueueOptions{DeliveryLimit: 2, LockTimeout: time.Hour}
+		s, ctx := suspects(t, o, 1, 1), t.Context()
+		for _, hung := range []string{"0#2", "0#3", "0#4", "0#5"} {
+			q, began := newQueue(t, s.Store, o), time.Now()
+			wantDeliveries(t, q, hung)
+			mustAppend(t, s.Store, partition(0), "a", "b", "c")
+			for range 3 {
+				check(q.Accept(ctx, must(q.Receive(ctx))))
+			}
+			if waited := time.Since(began); waited > 11*time.Second {
+				t.Errorf("the jobs behind %s have waited for %v", hung, waited)
+			}
+			s.crash()
+		}
+	})
+}
+
+// TestQueue_LateCrashAmongSlowJobs: a job kills the process after 30 s, while the jobs around it take a minute. It is
+// given up after three more deliveries than the limit, and no other job is.
+func TestQueue_LateCrashAmongSlowJobs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const jobs, workers, killer = 40, 8, 5
+		o := oncelog.QueueOptions{DeliveryLimit: 3, LockTimeout: time.Hour, DeadLetterTopic: "dead"}
+		s, ctx := suspects(t, o, jobs, 0), t.Context()
+		done, crashes := 0, 0
+		q, running := newQueue(t, s.Store, o), map[*oncelog.Delivery]time.Time{}
+		for ; done < jobs-1 && crashes < 20; time.Sleep(time.Second) {
+			if len(running) < workers {
+				if d := tryReceive(t, q); d != nil {
+					running[d] = time.Now()
+				}
+			}
+			for d, began := range running {
+				if d.Offset == killer && time.Since(began) >= 30*time.Second {
+					crashes++
+					s.crash()
+					q = newQueue(t, s.Store, o)
+					clear(running)
+				} else if time.Since(began) >= time.Minute {
+					check(q.Accept(ctx, d))
+					delete(running, d)
+					done++
+				}
+			}
+			if len(running) == 0 && must(s.QueueBacklog(ctx, "g", "t")) == 0 {
+				break
+			}
+		}
+		check(q.Close(ctx))
+		if letters := len(s.letters()); done != jobs-1 || letters != 1 || crashes > o.DeliveryLimit+3 {
+			t.Errorf("after %d crashes, %d jobs are done and %d are given up", crashes, done, letters)
+		}
+	})
+}
