@@ -137,10 +137,7 @@ func (s *Store) Fetch(ctx context.Context, requests []FetchRequest, o FetchOptio
 		return nil, err
 	}
 	s.fetches.Add(1)
-	results := o.Results[:0]
-	for _, r := range requests {
-		results = append(results, FetchResult{TopicPartition: r.TopicPartition})
-	}
+	results := newResults(o.Results, requests)
 	switch {
 	case s.read(results, requests, &o):
 		return results, nil
@@ -150,6 +147,15 @@ func (s *Store) Fetch(ctx context.Context, requests []FetchRequest, o FetchOptio
 		return results, nil
 	}
 	return s.pollBucket(ctx, results, requests, &o)
+}
+
+// newResults returns an empty result for each request, in room if that is large enough.
+func newResults(room []FetchResult, requests []FetchRequest) []FetchResult {
+	results := slices.Grow(room[:0], len(requests))
+	for _, r := range requests {
+		results = append(results, FetchResult{TopicPartition: r.TopicPartition})
+	}
+	return results
 }
 
 // pendingOf returns the first download that the results wait for, or nil. It is closed no later than
@@ -286,38 +292,58 @@ func (s *Store) poll(ctx context.Context, results []FetchResult, requests []Fetc
 	s.waits.Add(1)
 	p := s.newPoller(len(results), o.WaitMax)
 	defer s.endPoller(p)
-	waits := p.waits
-	lacked := await(waits, results, o)
-	for missing := lacked; ; {
-		p.startWatches(s, requests, o.Isolation)
-		over, downloaded := false, false
-		select {
-		case <-p.changed:
-		case <-pendingOf(results):
-			downloaded = true
-		case <-p.timer.C:
-			over = true
-		case <-ctx.Done():
+	pauser, pauses := o.Budget.(hook.Pauser)
+	for {
+		lacked, download := await(p.waits, results, o), pendingOf(results)
+		if pauses {
+			if !pauser.Pause() {
+				return results, nil
+			}
 			closeAll(results)
-			return nil, ctx.Err()
+			results = nil
 		}
-		p.stopWatches()
-		if !downloaded && (over || missing > batch.HeaderSize) { // otherwise any batch is enough
-			missing = s.count(waits, requests, o.Isolation, missing)
-			if over && missing == lacked {
-				return results, nil // nothing was added
-			}
-			if !over && missing > 0 {
-				continue
-			}
+		missing, over, err := p.sleep(ctx, s, requests, o.Isolation, lacked, download)
+		if pauses {
+			pauser.Resume()
+		}
+		switch {
+		case err != nil:
+			closeAll(results)
+			return nil, err
+		case pauses:
+			results = newResults(nil, requests)
+		case over && s.count(p.waits, requests, o.Isolation, missing) == lacked:
+			return results, nil // nothing was added
 		}
 		closeAll(results)
 		if s.read(results, requests, o) || over {
 			return results, nil
 		}
-		lacked = await(waits, results, o)
-		missing = lacked
 	}
+}
+
+// sleep returns when the missing bytes may have arrived, a download has ended, or the time is over.
+func (p *poller) sleep(ctx context.Context, s *Store, requests []FetchRequest, i Isolation, missing int64,
+	download logreader.Download) (stillMissing int64, over bool, err error) {
+	for missing > 0 {
+		p.startWatches(s, requests, i)
+		changed := false
+		select {
+		case <-p.changed:
+			changed = true
+		case <-download:
+		case <-p.timer.C:
+			over = true
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+		p.stopWatches()
+		if !changed || missing <= batch.HeaderSize { // any batch is enough then
+			break
+		}
+		missing = s.count(p.waits, requests, i, missing)
+	}
+	return missing, over, err
 }
 
 // await prepares a wait for more than these results. It returns how many bytes they lack.

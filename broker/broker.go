@@ -37,8 +37,9 @@ type Broker struct {
 	apis        map[int16]*api
 	sessions    *fetchsession.Cache
 	account     *memory.Account
-	groupMemory *memory.Share // of account, for groups and their members
-	shareMemory *memory.Share // of account, for share sessions
+	groupMemory *memory.Share   // of account, for groups and their members
+	waitMemory  *memory.Account // for requests that only wait, and for sessions
+	shareMemory *memory.Share   // of waitMemory, for share sessions
 	throttling  throttling
 	patient     atomic.Int64 // patientMax, except in tests
 
@@ -162,8 +163,9 @@ func serve(listeners []*listener, o Options, begin func(*Broker) error) (*Broker
 	b.spoolIntake = spool.NewIntake(o.MemoryMax)
 	b.spoolExit = make(chan struct{}, 1)
 	b.groupMemory = b.account.Share(o.MemoryMax / 2)
-	b.shareMemory = b.account.Share(o.MemoryMax / 8)
-	b.sessions = fetchsession.NewCache(b.account.Share(o.MemoryMax/4), o.weightMax())
+	b.waitMemory = memory.NewAccount(o.MemoryMax)
+	b.shareMemory = b.waitMemory.Share(o.MemoryMax / 2)
+	b.sessions = fetchsession.NewCache(b.waitMemory.Share(o.MemoryMax/4), o.weightMax())
 	b.throttling.meter = o.Quotas.newMeter()
 	b.patient.Store(int64(patientMax))
 	if b.logger == nil {

@@ -25,7 +25,8 @@ type call struct {
 	audit  auditor // logs its changes
 	memory budget  // is charged for it
 
-	metering *metering // charges it to the quotas of the client
+	metering *metering     // charges it to the quotas of the client
+	rest     time.Duration // of the connection after the response; see pause
 }
 
 // use sets the role with which the request is answered.

@@ -44,6 +44,7 @@ func fetch(c *call, req *kmsg.FetchRequest) reply {
 	if f.enough(resp) {
 		return ready(f.complete(f.withinQuota(resp)))
 	}
+	f.pauses = c.memory.claim.Charged()
 	resp.release()
 	f.budget.release()
 	c.metering.postpone()
@@ -97,7 +98,7 @@ func (f *fetching) await(ctx context.Context) *fetchResponse {
 	if resp := f.read(f.conn.beginWait(f.role), wait); resp != nil {
 		return resp
 	}
-	f.hurried = true // the broker stops or needs the memory, or the client is gone: it gets what there is now
+	f.hurried = true // the broker stops, or the client is gone: it gets what there is now
 	return f.read(context.WithoutCancel(ctx), 0)
 }
 
@@ -116,6 +117,7 @@ type fetching struct {
 	asked   []oncelog.FetchRequest // their offsets move past batches without records
 	refused []error                // of the partitions in asked; nil: it is read
 	failed  bool
+	pauses  bool // it is large, so it keeps no results while it waits
 	hurried bool // the wait was ended early
 	budget  readBudget
 }
@@ -158,6 +160,9 @@ const readLeast = 1 << 20
 // the response without records, read waits for memory.
 func (f *fetching) read(ctx context.Context, wait time.Duration) *fetchResponse {
 	o := oncelog.FetchOptions{BytesMin: int(f.req.MinBytes), WaitMax: wait, Budget: &f.budget, NoBucketWait: true}
+	if f.pauses {
+		o.Budget = (*pausingBudget)(f)
+	}
 	// The kernel returns an error for a fault, while one in TLS or in another wrapper would end the process.
 	o.InPlace = f.conn.writesToKernel()
 	o.BytesMax = min(f.bytesMax(), max(f.memory.account.Room()/2, readLeast))

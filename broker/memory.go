@@ -86,9 +86,9 @@ const (
 	slowFactor = 12
 )
 
-// reclaim frees the memory that does not come back by itself, until the broker stops. While requests
-// wait, it first gives up what clients do not miss. If that is not enough, it closes the
-// connections that have stalled. These have usually moved to the spool, and then stay unless it is full.
+// reclaim frees the memory that does not come back by itself, until the broker stops. It ends idle
+// fetch sessions, and while requests wait, it closes the connections that have stalled.
+// These have usually moved to the spool, and then stay unless it is full.
 func (b *Broker) reclaim() {
 	timer := time.NewTimer(sweepPause)
 	defer timer.Stop()
@@ -114,22 +114,18 @@ func (b *Broker) reclaim() {
 
 // reclaimOnce is a round of reclaim, in which the longest wait for memory has lasted waited.
 func (b *Broker) reclaimOnce(now time.Time, waited time.Duration) {
-	if waited < reclaimPause {
-		b.sessions.Expire(now.Add(-fetchsession.IdleMax))
+	b.sessions.Expire(now.Add(-fetchsession.IdleMax))
+	patient := time.Duration(b.patient.Load())
+	if waited < max(patient/5, reclaimPause) {
 		return
 	}
-	patient := time.Duration(b.patient.Load())
-	b.sessions.Expire(now.Add(-patient / 5))
 	spoolFull := now.UnixNano()-b.spoolFailedAt.Load() < int64(2*spoolPause)
 	var all []*conn
 	b.eachConn(func(c *conn) { all = append(all, c) })
 	for _, c := range all {
-		if c.charged.Load() {
-			c.hurry()
-		}
 		sends := c.sending.stalled(now, patient) && (spoolFull || !c.out.spooling.Load())
 		receives := c.receiving.stalled(now, patient) && (spoolFull || !c.spoolsRequest.Load())
-		if (sends || receives) && waited >= patient/5 && c.ctx.Err() == nil {
+		if (sends || receives) && c.ctx.Err() == nil {
 			c.logClosed(errStalled)
 			c.abort()
 		}

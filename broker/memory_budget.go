@@ -22,6 +22,9 @@ type budget struct {
 	built   int   // of the parts of the response that were passed to affords
 	paid    int   // charged for the response in addition to fields
 	refused error // why affords has failed
+
+	paused  int          // what claim held before call.pause; 0: the request has not paused
+	waiting memory.Claim // what it keeps meanwhile
 }
 
 // Take charges bytes to the request, and waits for them if necessary. The caller holds no lock. It

@@ -117,27 +117,6 @@ func TestMemory_PartOfTheRecords(t *testing.T) {
 	}
 }
 
-// TestMemory_GivenUpFirst: when a request waits for memory, waiting fetches are answered and idle
-// sessions end. Their clients keep their connections.
-func TestMemory_GivenUpFirst(t *testing.T) {
-	b := withOrders(t, smallMemory, 50)
-	b.patient.Store(int64(time.Second))
-	idle, waiting, producer := newPipeline(t, b), newPipeline(t, b), newPipeline(t, b)
-	opens, waits := fetchOrders(50, 0), fetchOrders(50, time.Hour)
-	opens.SessionEpoch = epochOpens
-	next := fetchOrders(0, 0)
-	next.SessionID, next.SessionEpoch = roundTrip[*kmsg.FetchResponse](idle, opens).SessionID, 1
-	waiting.post(waits)
-	until(t, "the fetch waits", func() bool { return b.Store().Metrics().FetchWaits > 0 })
-	defer occupy(t, b)()
-	producer.post(produceOrders(zeros(t, compressed(batch.CodecZstd), mib)))
-	responseTo[*kmsg.FetchResponse](waiting, waits)
-	until(t, "the session has ended", func() bool { return b.sessions.MemoryBytes() == 0 })
-	if code := roundTrip[*kmsg.FetchResponse](idle, next).ErrorCode; next.SessionID == 0 || code != 70 {
-		t.Errorf("session %d has the code %d, want 70", next.SessionID, code)
-	}
-}
-
 // TestSessions_Bounded: a session cannot grow beyond its share, and ends when it is not used.
 func TestSessions_Bounded(t *testing.T) {
 	b := withOrders(t, smallMemory, 1)

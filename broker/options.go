@@ -92,9 +92,10 @@ type Options struct {
 	// a larger one. The default is 100 MiB.
 	RequestBytesMax int
 	// MemoryMax limits the memory that the broker holds for clients: requests, their decompressed
-	// records, responses, sessions, and groups with their records in flight. At the limit, requests
-	// wait, Fetch responses become smaller, and clients that stall lose their connection. One request
-	// at a time may exceed the limit. The default is 512 MiB, or RequestBytesMax if that is larger.
+	// records, responses, and groups with their records in flight. At the limit, requests wait, Fetch
+	// responses become smaller, and clients that stall lose their connection. One request at a time
+	// may exceed the limit. Fetches that wait for records, and their sessions, may take as much again.
+	// The default is 512 MiB, or RequestBytesMax if that is larger.
 	MemoryMax int
 	// LargeRequestsAlone allows a MemoryMax below RequestBytesMax, which is otherwise refused. Requests
 	// that are larger than MemoryMax are then served one at a time.

@@ -198,7 +198,7 @@ func TestQuota_Fetch(t *testing.T) {
 		t.Errorf("an incremental request gets %+v", resp)
 	}
 	untilMuted(t, b, 3)
-	until(t, "only the session has memory", func() bool { return b.Metrics().MemoryBytes == b.sessions.MemoryBytes() })
+	until(t, "the requests hold no memory", func() bool { return b.Metrics().MemoryBytes == 0 })
 	other.setQuota("client-id=greedy", "consumer_byte_rate", 0)
 	req.SessionEpoch, req.Topics = 2, nil
 	if resp := roundTripAs[*kmsg.FetchResponse](p, "greedy", req); len(resp.Topics) != 1 || len(resp.Topics[0].Partitions[0].RecordBatches) != 2*len(large) {

@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/clientlog"
 	"github.com/oncelog/oncelog/broker/internal/fetchsession"
 	"github.com/oncelog/oncelog/broker/internal/groups"
+	"github.com/oncelog/oncelog/broker/internal/memory"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/internal/cluster/node"
 )
@@ -30,6 +31,7 @@ type role struct {
 	limitRefusals *refusal.Counts
 	topology      *topology
 	cluster       *clusterNode // nil: none
+	waitMemory    *memory.Account
 	sessions      *fetchsession.Cache
 	versions      []kmsg.ApiVersionsResponseApiKey // of all APIs, by key
 	stopping      context.Context                  // ends when the broker begins to stop
@@ -71,7 +73,7 @@ func (b *Broker) role() *role { return b.present.Load() }
 func (b *Broker) newRole(store *oncelog.Store, policy AccessOptions) (r *role, err error) {
 	r = &role{
 		options: &b.options, logger: b.logger, refusedLog: b.refusedLog, topology: &b.topology,
-		cluster: b.topology.cluster, limitRefusals: &b.limitRefusals,
+		cluster: b.topology.cluster, limitRefusals: &b.limitRefusals, waitMemory: b.waitMemory,
 		sessions: b.sessions, versions: listVersions(b.apis), stopping: b.stopping, store: store,
 		serial: b.roles.Add(1),
 		levels: logLevels{topology: &b.topology, logger: b.logger, level: b.options.LogLevel, first: b.firstLevel},

@@ -46,6 +46,9 @@ const (
 	acquiredBytes  = 80
 )
 
+// waitingSharePartBytes is what a request keeps for a partition during a pause.
+const waitingSharePartBytes = 280
+
 // begin charges the partitions of the session to the request, which need not have named them.
 func (f *shareFetching) begin() error {
 	if err := f.call.memory.Take(sharePartBytes * len(f.turn.Partitions)); err != nil {
@@ -201,13 +204,17 @@ func (f *shareFetching) giveBack() {
 func (f *shareFetching) await(ctx context.Context) {
 	timer := time.NewTimer(time.Until(f.deadline))
 	defer timer.Stop()
+	f.req.Topics, f.req.ForgottenTopicsData = nil, nil
 	for last := false; ; {
-		if f.tooFew { // a watch would signal at once, for the records that were too few
-			pause(ctx, min(max(milliseconds(f.req.MaxWaitMillis)/10, time.Millisecond), time.Until(f.deadline)))
+		if !f.call.pause(waitingSharePartBytes*(len(f.parts)+len(f.acknowledged)), f.req.MaxWaitMillis) {
+			last = true
+		} else if f.tooFew { // a watch would signal at once, for the records that were too few
+			sleep(ctx, min(max(milliseconds(f.req.MaxWaitMillis)/10, time.Millisecond), time.Until(f.deadline)))
 			last = !time.Now().Before(f.deadline)
 		} else {
 			last = f.awaitChange(ctx, timer.C)
 		}
+		f.call.resume()
 		if !f.recheck() || ctx.Err() != nil || f.attempt(last) {
 			return
 		}

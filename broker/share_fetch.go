@@ -33,9 +33,11 @@ func shareFetch(c *call, req *kmsg.ShareFetchRequest) reply {
 	}
 	f := &shareFetching{call: c, req: req, acls: c.acls.Version(), budget: readBudget{request: &c.memory}}
 	if err := f.joinSession(); err == sharesession.ErrLimit {
+		resp, wait := errorResponse(req, err), milliseconds(req.MaxWaitMillis)
 		return later(func(context.Context) kmsg.Response { // as in Kafka, so that the client does not ask all the time
-			pause(c.conn.beginWait(c.role), milliseconds(req.MaxWaitMillis))
-			return errorResponse(req, err)
+			c.memory.claim.Close()
+			sleep(c.conn.beginWait(c.role), wait)
+			return resp
 		})
 	} else if err != nil {
 		return ready(errorResponse(req, err))
@@ -139,8 +141,8 @@ func (f *shareFetching) acknowledge() {
 	f.acknowledged = a.outcomes
 }
 
-// pause returns after a time, or when ctx ends.
-func pause(ctx context.Context, d time.Duration) {
+// sleep returns after a time, or when ctx ends.
+func sleep(ctx context.Context, d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {

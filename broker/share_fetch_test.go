@@ -271,7 +271,7 @@ func TestShareFetch_Memory(t *testing.T) {
 		t.Errorf("the session takes %d bytes, and its records %d", b.shareMemory.Used(), b.groupMemory.Used()-members)
 	}
 	huge := w.request(1, 0)
-	for index := range int32(1000) {
+	for index := range int32(4000) {
 		huge.Topics[0].Partitions = append(huge.Topics[0].Partitions, kmsg.ShareFetchRequestTopicPartition{Partition: index})
 	}
 	w.want(huge, "request 133")
