@@ -1,4 +1,8 @@
-// Package index implements the three indexes of a segment: Offset maps offsets to
+// Package index is for tools that read or write Kafka's index files themselves. A program
+// that uses a store or a log needs only [AbortedTxn], which fetch results contain, because
+// the log maintains its own indexes.
+//
+// The package implements the three indexes of a segment: Offset maps offsets to
 // positions in the segment file, Time maps timestamps to offsets, and Txn lists aborted
 // transactions. Their bytes are those of Kafka's .index, .timeindex and .txnindex files.
 //

@@ -3,6 +3,7 @@ package index
 import (
 	"encoding/binary"
 	"math/bits"
+	"slices"
 	"sync/atomic"
 )
 
@@ -40,6 +41,24 @@ func (f *file) seal(b []byte) {
 	f.sealed = true
 	f.view = b
 	f.n.Store(int64(len(b) / f.entrySize))
+}
+
+// share makes an empty file begin with the first n entries of another one in memory form. It copies only the
+// last chunk, because the full chunks are never written again.
+func (f *file) share(from *file, n int) {
+	if n == 0 {
+		return
+	}
+	full, rest := locate(n)
+	theirs := *from.directory.Load()
+	chunks := slices.Clone(theirs[:full])
+	if rest > 0 {
+		last := make([]byte, len(theirs[full]))
+		copy(last, theirs[full][:rest*f.entrySize])
+		chunks = append(chunks, last)
+	}
+	f.directory.Store(&chunks)
+	f.n.Store(int64(n))
 }
 
 // len returns the number of entries that the caller may read.

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"sort"
 
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -179,7 +180,12 @@ func (x *Offset) Last() (OffsetEntry, bool) {
 
 // Truncated returns a new index in memory form with the entries below offset.
 func (x *Offset) Truncated(offset int64) *Offset {
-	return LoadOffset(x.base, x.AppendTo(nil, 0), offset, math.MaxInt64)
+	if x.file.sealed { // The entries of a view may be out of order.
+		return LoadOffset(x.base, x.AppendTo(nil, 0), offset, math.MaxInt64)
+	}
+	kept := NewOffset(x.base)
+	kept.file.share(&x.file, sort.Search(x.Len(), func(i int) bool { return x.At(i).Offset >= offset }))
+	return kept
 }
 
 // AppendTo appends the entries [from, Len) to dst, as the bytes of the file.

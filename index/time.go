@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"sort"
 
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -167,7 +168,12 @@ func (x *Time) Last() (TimeEntry, bool) {
 
 // Truncated returns a new index in memory form with the entries below offset.
 func (x *Time) Truncated(offset int64) *Time {
-	return LoadTime(x.base, x.AppendTo(nil, 0), offset)
+	if x.file.sealed { // The entries of a view may be out of order.
+		return LoadTime(x.base, x.AppendTo(nil, 0), offset)
+	}
+	kept := NewTime(x.base)
+	kept.file.share(&x.file, sort.Search(x.Len(), func(i int) bool { return x.At(i).Offset >= offset }))
+	return kept
 }
 
 // AppendTo appends the entries [from, Len) to dst, as the bytes of the file.
