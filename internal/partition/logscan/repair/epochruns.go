@@ -24,10 +24,7 @@ func (s *scan) decideEpochs() error {
 	}
 	against := 0
 	for i, r := range runs {
-		// Startup extends the first epoch of a tiered log to its start, also over batches for which a
-		// repair knew none. Removing the file again would not end that contradiction.
-		unknown := r.Epoch == batch.None && s.o.Gaps.OwnTier
-		if recorded[i] >= 0 && recorded[i] != r.Epoch && !unknown {
+		if recorded[i] >= 0 && recorded[i] != r.Epoch {
 			against += r.Batches
 		}
 	}
@@ -77,8 +74,8 @@ func (e *epochs) fix(r logscan.EpochRun, right int32) {
 	e.fixes = append(e.fixes, r)
 }
 
-// epochRuns reads the leader epochs of all valid batches. recorded has for each run the epoch
-// according to the file, or batch.None.
+// epochRuns reads the leader epochs of all valid batches. It leaves out those without an epoch, which contradict
+// nothing. recorded has for each run the epoch according to the file, or batch.None.
 func (s *scan) epochRuns() (runs []logscan.EpochRun, recorded []int32, err error) {
 	next := int64(0)
 	for i, f := range s.segments {
@@ -93,6 +90,9 @@ func (s *scan) epochRuns() (runs []logscan.EpochRun, recorded []int32, err error
 				first = base
 			}
 			next = first + int64(b.LastOffsetDelta()) + 1
+			if b.LeaderEpoch() == batch.None {
+				return true
+			}
 			r, filed := logscan.EpochRun{Epoch: b.LeaderEpoch(), Batches: 1, Segment: i, From: pos, To: pos, First: first}, s.epochs.recordedEpoch(next-1)
 			if n := len(runs); n > 0 && runs[n-1].Epoch == r.Epoch && recorded[n-1] == filed && runs[n-1].Segment == i {
 				runs[n-1].Batches, runs[n-1].To = runs[n-1].Batches+1, pos

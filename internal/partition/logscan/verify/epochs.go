@@ -48,6 +48,9 @@ func (v *verifier) readEpochs() error {
 // first of them it only checks that epochs do not decrease.
 func (c *epochCheck) check(v *verifier, b batch.Batch, at position) {
 	epoch, before := b.LeaderEpoch(), c.last
+	if epoch == batch.None { // AppendReplica stores such a batch anywhere, and readers accept it.
+		return
+	}
 	c.last = epoch
 	n := len(c.entries)
 	if n > 0 && b.BaseOffset() >= v.point && epoch > c.entries[n-1].Epoch && b.BaseOffset() >= c.entries[n-1].Start {
