@@ -20,9 +20,12 @@
 //   - [Verify] checks all files of a log.
 //   - [PlanRepair] plans the repair of a damaged log.
 //
-// A program that replicates a log also sets Options.Replicated, and calls [Log.BeginEpoch], [Log.AppendReplica],
-// [Log.AdvanceHighWatermark] and [Log.Truncate]. The names that only a store needs are marked as deprecated.
-// They keep working.
+// A write-ahead log, such as that of Raft, needs no batches. It calls [Log.AppendRecords] and [Log.ReadRecord], cuts
+// its end with [Log.Rewind], and begins again at any offset with [Log.Reset].
+//
+// A program that replicates a log as Kafka does sets Options.Replicated, and calls [Log.BeginEpoch],
+// [Log.AppendReplica], [Log.AdvanceHighWatermark] and [Log.Truncate]. The names that only a store needs are marked as
+// deprecated. They keep working.
 //
 // # Appends and reads
 //
@@ -117,8 +120,8 @@ package log
 //
 // Readers take no lock: they load the frontiers, then the list of segments, which is replaced
 // and never changed, and pin the segments that they read. A segment is removed from the list
-// before it is retired. Only a reader above the high watermark can read what a truncation
-// removes meanwhile: it detects that by the generation, and reads again.
+// before it is retired. A reader detects a truncation by the generation, and reads again. A search that finds
+// its segments gone during Reset waits for resetMu, which is taken after appendMu.
 //
 // # Goroutines
 //

@@ -59,6 +59,8 @@ type Log struct {
 	markRecorded  int64   // high watermark after a crash
 	loader        *loader // nil after Recover
 
+	resetMu sync.Mutex // held while Reset has no segment for readers; see awaitReset
+
 	flushMu       flushLock
 	pace          wait.Pace    // measures the disk
 	unsyncedNames atomic.Int64 // changes of the directory, such as a new segment, that are not durable yet

@@ -8,6 +8,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 
 // Isolation is the isolation level of a read, which determines how far it reaches.
@@ -78,14 +79,14 @@ func (l *Log) Read(offset int64, o ReadOptions) (*Fetched, error) {
 	for {
 		e := l.front.Generation()
 		f, err := l.read(offset, o)
-		// If the log was truncated meanwhile, the bytes read there may be anything. Only
-		// replicas read that far; for others the lookup may have gone a little farther.
-		if !e.Ended() || err == nil && !o.Replica {
-			return f, l.readFailed(offset, err)
-		}
-		if f != nil {
+		if e.Ended() { // The log was truncated meanwhile, so the bytes may be anything.
 			f.Close()
+			continue
 		}
+		if err == nil && f.window != nil {
+			f.last = frontier.Target{Offset: f.next, Generation: e}
+		}
+		return f, l.readFailed(offset, err)
 	}
 }
 
@@ -250,6 +251,7 @@ func (l *Log) withView(up func(v *view) error) (err error) {
 		if err = up(l.view.Load()); err == nil || !errors.Is(err, segment.ErrGone) && !e.Ended() {
 			break
 		}
+		l.awaitReset()
 	}
 	return err
 }

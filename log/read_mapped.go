@@ -6,6 +6,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 
 // This file has the reads through a mapping. Each of their risks has a protection:
@@ -17,7 +18,8 @@ import (
 //   - A page fault blocks a runtime thread. A range is mapped only if mincore reports it as cached.
 //   - Mappings consume page tables. Their total is limited, and idle windows are unmapped.
 //   - A segment may be deleted during a read. The result keeps its window until it is closed.
-//   - A truncation replaces bytes. It cuts only above the high watermark, and replicas get copies.
+//   - A truncation replaces bytes. Truncate cuts only above the high watermark, and replicas get copies. After
+//     Rewind or Reset, the results with removed records fail with ErrFault.
 //   - Reopen, or a cluster node that reopens its store, rewrites a segment. Outstanding results then fail with
 //     ErrFault. The broker checks this before it sends the last byte of a response, and otherwise closes the
 //     connection.
@@ -38,11 +40,15 @@ type inPlace struct {
 	// directory may cut the file and write other batches there, which no witness would notice.
 	life   *lifecycle
 	member bool
+	last   frontier.Target // the end of the result
 }
 
 // check returns ErrFault unless the bytes were intact until now. Call it under vfs.ExpectFault.
 func (p *inPlace) check() error {
 	if p.life != nil && p.life.is(stageClosed) && (p.member || p.life.is(stageFailing)) {
+		return ErrFault
+	}
+	if p.last.IsTruncated() {
 		return ErrFault
 	}
 	return p.witness.Check()

@@ -64,9 +64,15 @@ type sending struct {
 // sendSome sends until the socket is full.
 func (f *fetchState) sendSome(socket uintptr) (done bool) {
 	for s := &f.sending; s.left > 0 && s.err == nil; {
-		sent, err := f.window.SendFile(socket, s.pos, s.left)
+		var sent int
+		var err error
+		if !f.last.IsTruncated() {
+			sent, err = f.window.SendFile(socket, s.pos, s.left)
+		}
 		s.pos, s.left = s.pos+int64(sent), s.left-sent
 		switch {
+		case f.last.IsTruncated():
+			s.err = fmt.Errorf("send %s from offset %d: %w: the log was rewound; read again", f.window.Path(), f.from, ErrFault)
 		case err == vfs.ErrWouldBlock:
 			return false
 		case err != nil:

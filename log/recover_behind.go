@@ -105,13 +105,21 @@ func (p *loader) deferSyncs() error {
 }
 
 // epochsWrong reports whether the file of leader epochs has something that the log has not. What
-// it only lacks is learned from the batches again.
+// it only lacks is learned from the batches again, and what it has of deleted records is removed again.
 func (p *loader) epochsWrong() bool {
 	f, known := &p.plan.Epochs, p.log.epochs.Stored()
 	if f.Refused != nil || f.Err != nil && !errors.Is(f.Err, fs.ErrNotExist) {
 		return true
 	}
-	return len(f.Entries) > len(known) || !slices.Equal(f.Entries, known[:len(f.Entries)]) || p.pace == deferMetadata
+	filed := f.Entries
+	if len(known) > 0 && known[0].Start == p.plan.Start {
+		first := known[0]
+		for len(filed) > 0 && filed[0].Start <= first.Start && filed[0].Epoch <= first.Epoch {
+			filed = filed[1:]
+		}
+		known = known[1:]
+	}
+	return len(filed) > len(known) || !slices.Equal(filed, known[:len(filed)]) || p.pace == deferMetadata
 }
 
 // deferredSyncs has what has to be synced of an unsettled log, beside its directory.

@@ -70,7 +70,10 @@ func (r *removal) below(offset int64) error {
 		}
 		// Without room for a new snapshot those go that need none, and make room
 		// for it. Where there are none, they go another time.
-		if n = r.coveredBySnapshots(n); n == 0 {
+		covered := r.coveredBySnapshots(n)
+		if covered > 0 {
+			n = covered
+		} else if !r.canDoWithoutSnapshot() {
 			r.starved = true
 			return nil
 		}
@@ -81,7 +84,21 @@ func (r *removal) below(offset int64) error {
 			return err
 		}
 		l.o.Workers.notifySpace()
+		if covered == 0 { // Without a snapshot, the next recovery would report that producers may be lost.
+			if err := r.ensureSnapshot(0); err != nil && !errors.Is(err, ErrNoSpace) {
+				return err
+			}
+		}
 	}
+}
+
+// canDoWithoutSnapshot reports whether segments may be removed although the disk has no space for a snapshot. A
+// store reserves that space. A log on its own needs none if it has no producers.
+func (r *removal) canDoWithoutSnapshot() bool {
+	l := r.log
+	l.appendMu.Lock()
+	defer l.appendMu.Unlock()
+	return !l.o.isInStore() && l.table.Len() == 0
 }
 
 // ensureSnapshot makes sure that the first n segments can be removed. Apart from them,
@@ -89,7 +106,7 @@ func (r *removal) below(offset int64) error {
 // their end, and not above the high watermark, so that no truncation removes it.
 func (r *removal) ensureSnapshot(n int) error {
 	l := r.log
-	if r.coveredBySnapshots(n) == n {
+	if r.isCovered(n) {
 		return nil
 	}
 	if l.truncatedFrom() < l.front.LogEnd() {
@@ -101,16 +118,17 @@ func (r *removal) ensureSnapshot(n int) error {
 // coveredBySnapshots returns how many of the first n segments can be removed with the existing
 // snapshots.
 func (r *removal) coveredBySnapshots(n int) int {
-	l := r.log
-	v, last := l.view.Load(), l.truncatedFrom()
-	for ; n > 0; n-- {
-		for _, at := range l.snapshots.Offsets() {
-			if at >= v.segments[n].Base && at <= last {
-				return n
-			}
-		}
+	for n > 0 && !r.isCovered(n) {
+		n--
 	}
-	return 0
+	return n
+}
+
+// isCovered reports whether a snapshot has the producers of all batches before the segment with index n.
+func (r *removal) isCovered(n int) bool {
+	l := r.log
+	first, last := l.view.Load().segments[n].Base, l.truncatedFrom()
+	return slices.ContainsFunc(l.snapshots.Offsets(), func(at int64) bool { return at >= first && at <= last })
 }
 
 // removeSegments removes the first n segments from the list and deletes their files.

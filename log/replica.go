@@ -142,6 +142,12 @@ func (l *Log) appendReplicaLocked(raw []byte, run *replicaRun, now int64) error 
 	if l.active.Size() == 0 && h.LastOffset()-l.active.Base > math.MaxInt32 {
 		return fmt.Errorf("%w: offset %d is too far from the empty segment's base %d", ErrUnexpectedOffset, h.LastOffset(), l.active.Base)
 	}
+	return l.storeRunLocked(raw, h, run, now)
+}
+
+// storeRunLocked writes and publishes batches that have their offsets. h is the header for which the segment needs
+// room.
+func (l *Log) storeRunLocked(raw []byte, h batch.Header, run *replicaRun, now int64) error {
 	if err := l.roomForRunLocked(h, run, now); err != nil {
 		return err
 	}
@@ -159,7 +165,7 @@ func (l *Log) appendReplicaLocked(raw []byte, run *replicaRun, now int64) error 
 		return err // what was applied before it stays
 	}
 	if err != nil {
-		return l.fail("append to", err)
+		return wrapOutcomeUnknown(l.fail("append to", err)) // Recovery finds the batches that are completely in the file.
 	}
 	l.appends++
 	return nil

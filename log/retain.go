@@ -11,7 +11,9 @@ import (
 
 // DeleteRecords deletes the records before offset, and returns the new log start. An offset of -1 means the
 // high watermark. The offset may be inside a batch. Segments that lie completely before it are removed, and the
-// producer state is kept.
+// producer state is kept. A log without a store also starts a new segment if half of the active one and at least
+// 256 KiB are deleted, so that its files stay in proportion to its records. Retain frees a smaller segment once
+// all its records are deleted.
 //
 // When it returns, the new log start is durable, so the deleted records do not reappear. A program that keeps
 // the points itself must store them in Options.Checkpoints for that, and pass them to the next Load.
@@ -57,6 +59,40 @@ func (l *Log) Retain(ctx context.Context) (int, error) {
 		m := startPass{choose: func(_ int, m *startMove) (int64, error) { return m.retain() }}.run(ctx, []*Log{l})[0]
 		return m.removed, m.err
 	})
+}
+
+// deletedBytesMin is how much of the active segment must be deleted to justify the syncs of a roll.
+const deletedBytesMin = 256 << 10
+
+// rollIfMostlyDeleted rolls the active segment if most of it lies below a new log start, because only a rolled
+// segment can be removed. A store has startMove.sweep for that. The caller must hold maintainMu.
+func (l *Log) rollIfMostlyDeleted(start int64) error {
+	segments := l.view.Load().segments
+	active := segments[len(segments)-1]
+	if l.o.isInStore() || start <= active.Base {
+		return nil
+	}
+	size := active.Size()
+	deleted, least := size, int64(deletedBytesMin)
+	if start < l.front.LogEnd() {
+		h, err := active.Acquire()
+		if err != nil {
+			return err
+		}
+		deleted = active.Seek(h, start)
+		if err := h.Release(); err != nil {
+			return err
+		}
+	} else if l.isFull() {
+		least = 0
+	}
+	if deleted < max(least, size/2) {
+		return nil
+	}
+	if err := l.rollForRetention(); !isTemporary(err) { // After a shortage the deletion goes on without the roll.
+		return err
+	}
+	return nil
 }
 
 func (l *Log) rollForRetention() error {
@@ -116,7 +152,8 @@ func (l *Log) retained(age time.Duration, bytes int64) (start int64, all bool, e
 				return 0, false, err
 			}
 		}
-		if below := !last && next <= start; !below && !bySize && !old {
+		isDeleted := next <= start && (!last || !l.o.isInStore())
+		if !isDeleted && !bySize && !old {
 			return start, false, nil
 		}
 		excess -= s.Size()
@@ -152,6 +189,24 @@ func (l *Log) segmentsBelow(offset int64) (n int) {
 		n++
 	}
 	return n
+}
+
+// needsCheckpointFor reports whether a move of the log start needs more than durable records and the new points.
+// It does if it removes segments, or if the log makes no checkpoints by itself.
+func (l *Log) needsCheckpointFor(start int64) bool {
+	segments := l.view.Load().segments
+	return !l.o.isFromOpen || (len(segments) > 1 && segments[1].Base <= start)
+}
+
+// syncBelow makes the log durable before its start moves.
+func (l *Log) syncBelow(ctx context.Context, start int64) error {
+	if l.needsCheckpointFor(start) || l.postponed.isOwed() {
+		return l.syncAll(ctx)
+	}
+	if err := l.checkDir(); err != nil {
+		return err
+	}
+	return l.withReserve(l.flush)
 }
 
 // syncAll makes the log durable before segments are removed. On a full disk it does so

@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/quorum"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/log/internal/frontier"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
@@ -43,8 +44,19 @@ type startMove struct {
 	cut    Event   // reported at the end, if its Count is not 0
 	points Points  // that were entered
 
+	generation *frontier.Generation // in which the start was chosen
+
 	removed int // segments
 	err     error
+}
+
+// errRewound ends a move whose start was chosen before Rewind or Reset removed the records below it. The pass then
+// chooses again.
+var errRewound = errors.New("log: the log was rewound during a deletion")
+
+// isRewound reports whether the move must end with errRewound. The caller must hold maintainMu.
+func (m *startMove) isRewound() bool {
+	return frontier.Target{Offset: m.start, Generation: m.generation}.IsTruncated()
 }
 
 // startPass raises the starts of some logs of one store.
@@ -68,6 +80,12 @@ func (p startPass) run(ctx context.Context, logs []*Log) []startMove {
 		var moves []*startMove
 		moves, waiting = p.prepare(ctx, all, waiting, limit)
 		p.complete(ctx, moves)
+		for i := range all {
+			if all[i].err == errRewound {
+				all[i] = startMove{log: logs[i]}
+				waiting = append(waiting, i)
+			}
+		}
 	}
 	for _, l := range logs {
 		l.regainSpare()
@@ -94,8 +112,9 @@ func (p startPass) prepare(ctx context.Context, all []startMove, places []int, l
 			if m.start, err = p.choose(places[k], m); err != nil || m.start == noStart {
 				return err
 			}
+			m.generation = m.log.front.Generation()
 			begun.Add(1)
-			return m.log.syncAll(ctx)
+			return m.log.syncBelow(ctx, m.start)
 		})
 	})
 	for k, i := range places {
@@ -196,6 +215,9 @@ func recordStarts(ctx context.Context, moves []*startMove) {
 // maintainMu.
 func (m *startMove) enter(ctx context.Context, shared sharedCheckpoints) error {
 	l := m.log
+	if m.isRewound() {
+		return errRewound
+	}
 	l.removal.entered = append(l.removal.entered, m.start)
 	m.points = l.points()
 	if shared != nil {
@@ -220,6 +242,9 @@ func (m *startMove) finish(ctx context.Context) error {
 	l := m.log
 	l.maintainMu.Lock()
 	defer l.maintainMu.Unlock()
+	if m.isRewound() { // Only Reset can have done that, and it has forgotten the start.
+		return errRewound
+	}
 	l.removal.forget(m.start)
 	l.removal.show(m.start)
 	if m.cut.Count > 0 {
@@ -239,7 +264,7 @@ func (m *startMove) finish(ctx context.Context) error {
 	l.epochs.TruncateStart(m.start)
 	// Without the points, only the leader epochs show that the segments below are not lost. Earlier releases do not
 	// read a log's own points, but that is no reason to leave a disk full.
-	if l.o.Checkpoints == nil {
+	if l.o.Checkpoints == nil && l.needsCheckpointFor(m.start) {
 		err := l.epochs.Write(l.o.FS, l.o.Dir)
 		mayWait := l.alone.points != nil && isShortage(segment.NoSpace(err))
 		if err != nil && !mayWait {
@@ -249,6 +274,9 @@ func (m *startMove) finish(ctx context.Context) error {
 	before := len(l.view.Load().segments)
 	err := l.removal.below(m.start)
 	m.removed = max(before-len(l.view.Load().segments), 0)
+	if err == nil && m.removed > 0 && !l.o.isInStore() && m.start == l.front.LogEnd() {
+		return l.releasePrepared()
+	}
 	return err
 }
 
@@ -277,7 +305,7 @@ func (m *startMove) deleteBelow(offset int64, superseded bool) (int64, error) {
 			m.cut.From = t.First
 		}
 	}
-	return offset, nil
+	return offset, l.rollIfMostlyDeleted(offset)
 }
 
 // retain chooses the start for Retain.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/wal"
@@ -22,7 +23,8 @@ import (
 //
 // Truncate returns these errors:
 //   - ErrNotBatchBoundary if offset is inside a batch.
-//   - ErrBelowHighWatermark if offset is below the high watermark.
+//   - ErrBelowHighWatermark if offset is below the high watermark. Use Rewind to remove such records.
+//   - ErrNoSpace if the disk is too full to begin. Nothing has changed.
 //   - ErrLatched after an I/O error, or if the disk fills up once the truncation has begun. Appends are then
 //     disabled.
 //   - ErrOutcomeUnknown if ctx ends once the truncation has begun. The truncation continues, and appends wait
@@ -35,17 +37,57 @@ func (l *Log) Truncate(ctx context.Context, offset int64) error {
 	if err := l.refuseInCluster("truncate"); err != nil {
 		return err
 	}
-	return l.finish(ctx, func() error { return l.truncateAt(ctx, offset) })
+	return l.finish(ctx, func() error { return l.truncateAt(ctx, &truncation{offset: offset}) })
 }
 
-// truncateAt performs Truncate in these steps:
+// Rewind removes the records from offset on, as Truncate does, even if readers can see them. The high watermark
+// then falls to offset. It is for a write-ahead log, whose program knows itself which records are committed.
+//
+// The removal is durable when Rewind returns, in both durability modes. After a crash during the call, the log
+// ends at offset, at its old end, or between them. The time that Rewind takes depends on how much it removes,
+// and not on how much it keeps.
+//
+// A concurrent read returns the records from before the call or from after it. Later appends reuse the offsets,
+// and nothing reports that to a reader that has passed them. A result that was read with InPlace and has removed
+// records gets ErrFault, but the bytes that SendFile has already queued may reach the peer changed.
+//
+// Rewind returns the errors of Truncate, and these:
+//   - An *OffsetError if offset is before the log start. Use Reset for that.
+//   - ErrBelowHighWatermark if offset is below the high watermark and a batch from there on has a producer id,
+//     because that would undo sequence numbers and transactions. The same applies if the segment to cut has another
+//     hard link, because that would change a backup.
+//   - ErrOwned for a partition in the data directory of a store, a cluster node or Kafka.
+//   - ErrInvalidOptions if the program keeps the points of the log itself.
+func (l *Log) Rewind(ctx context.Context, offset int64) error {
+	return l.finish(ctx, func() error {
+		if err := l.checkOnItsOwn("rewind"); err != nil {
+			return err
+		}
+		return l.truncateAt(ctx, &truncation{offset: offset, isRewind: true})
+	})
+}
+
+// truncation is the state of one call of Truncate or Rewind.
+type truncation struct {
+	offset   int64
+	isRewind bool
+
+	// Set by beginTruncation.
+	base, pos int64 // the segment and the byte at which the log is cut
+	isPlain   bool  // no removed batch has a producer, so the producer state stays
+
+	removed []*segment.Segment // the segments after base, the last one first
+}
+
+// truncateAt performs a truncation in these steps:
 //  1. Seal the finished segments, and record the lowered recovery point. Callers that wait for removed appends
 //     get ErrTruncated.
 //  2. Remove the appends from the journal's queue, and durably append a truncation frame.
 //  3. Write the remaining data to the files, and sync oncelog.tail.
 //  4. Remove later producer snapshots, and then later segments from last to first.
-//  5. Cut and sync the segment and its indexes, and rebuild the leader epochs and the producer state.
-func (l *Log) truncateAt(ctx context.Context, offset int64) error {
+//  5. Cut and sync the segment, and rebuild the leader epochs and the producer state. The next checkpoint writes
+//     the indexes.
+func (l *Log) truncateAt(ctx context.Context, t *truncation) error {
 	if err := l.writable(); err != nil {
 		return err
 	}
@@ -59,34 +101,34 @@ func (l *Log) truncateAt(ctx context.Context, offset int64) error {
 	if err := l.freeze(ctx); err != nil {
 		return err
 	}
-	base, pos, err := l.beginTruncation(ctx, offset)
-	if err != nil || pos < 0 {
+	defer l.regainSpare()
+	hasBegun, err := l.beginTruncation(ctx, t)
+	if !hasBegun {
 		l.thaw()
 		return l.reportError(err)
 	}
 	defer l.thaw()
-	return l.reportError(l.truncate(base, pos, offset))
+	return l.reportError(l.truncate(t))
 }
 
 // truncate completes a truncation that has begun, with appends kept out. No lock is held
 // while the journal takes it: it may have to wait for a checkpoint of this log first.
-func (l *Log) truncate(base, pos, offset int64) error {
+func (l *Log) truncate(t *truncation) error {
 	if w := l.writer.Load(); w.Journal() != nil {
-		err := w.Truncate(offset, base, pos)
+		err := w.Truncate(t.offset, t.base, t.pos)
 		if errors.Is(err, wal.ErrFull) {
 			err = errJournalFull
 		}
 		if err != nil {
 			return l.fail("truncate", err)
 		}
-		l.front.EnterJournal(frontier.Position{Segment: base, Pos: pos, Next: offset})
+		l.front.EnterJournal(frontier.Position{Segment: t.base, Pos: t.pos, Next: t.offset})
 	}
 	l.maintainMu.Lock()
 	defer l.maintainMu.Unlock()
-	var cut []*segment.Segment
-	err := l.truncateFiles(base, pos, offset, &cut)
+	err := l.truncateFiles(t)
 	for try := 1; l.mayTruncateAgain(err, try); try++ {
-		err = l.truncateFiles(base, pos, offset, &cut)
+		err = l.truncateFiles(t)
 	}
 	if err == nil || err == ErrClosed {
 		return err
@@ -115,9 +157,8 @@ func (l *Log) mayTruncateAgain(err error, try int) bool {
 }
 
 // truncateFiles cuts the files of a log that keeps appends out. After an error that means
-// that no descriptor was left it can be called again, with the same cut, which has the
-// removed segments.
-func (l *Log) truncateFiles(base, pos, offset int64, cut *[]*segment.Segment) error {
+// that no descriptor was left it can be called again.
+func (l *Log) truncateFiles(t *truncation) error {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
 	l.appendMu.Lock()
@@ -126,24 +167,24 @@ func (l *Log) truncateFiles(base, pos, offset int64, cut *[]*segment.Segment) er
 		return ErrClosed
 	}
 	v := l.view.Load()
-	i := v.find(base)
-	if err := l.truncateMemory(v, i, pos); err != nil {
+	i := v.find(t.base)
+	if err := l.truncateMemory(v, i, t.pos); err != nil {
 		return err
 	}
-	return l.truncateLocked(v, i, offset, pos, cut)
+	return l.truncateLocked(v, i, t)
 }
 
-// beginTruncation checks that the log may be cut at offset, and finds the place. It lowers the
+// beginTruncation checks that the log may be cut, and finds the place. It lowers the
 // recorded recovery point first, above which recovery trusts nothing on disk, so that after a
-// crash the log has its old end or the new one. pos is -1 if there is nothing to cut.
-func (l *Log) beginTruncation(ctx context.Context, offset int64) (base, pos int64, err error) {
+// crash the log has its old end or the new one. It returns false after an error, or if there is nothing to cut.
+func (l *Log) beginTruncation(ctx context.Context, t *truncation) (hasBegun bool, err error) {
 	if j := l.journal(); j != nil && l.o.Workers.isManual() {
 		if err := errors.Join(l.flushJournal(ctx, j), l.journalRoom(j)); err != nil {
-			return 0, -1, err
+			return false, err
 		}
 	}
 	if err := l.lockSealed(ctx); err != nil {
-		return 0, -1, err
+		return false, err
 	}
 	defer l.maintainMu.Unlock()
 	l.flushMu.Lock()
@@ -151,37 +192,110 @@ func (l *Log) beginTruncation(ctx context.Context, offset int64) (base, pos int6
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	if err := l.writable(); err != nil {
-		return 0, -1, err
+		return false, err
 	}
-	switch f := l.Frontiers(); {
-	case offset >= f.LogEnd:
-		return 0, -1, l.dropEpochs(l.epochsEnd(f.LogEnd))
-	case offset < f.LogStart:
-		return 0, -1, &OffsetError{Requested: offset, LogStart: f.LogStart, LogEnd: f.LogEnd}
+	offset, end := t.offset, l.front.LogEnd()
+	start := max(l.front.LogStart(), l.points().LogStart) // A deletion may have recorded a start that it does not show yet.
+	switch {
+	case offset >= end:
+		return false, l.dropEpochs(l.epochsEnd(end))
+	case offset < start:
+		return false, &OffsetError{Requested: offset, LogStart: start, LogEnd: end}
 	}
 	if l.isJournalOutOfSpace() && offset >= l.front.HighWatermark() { // Later, that would disable appends.
-		return 0, -1, errJournalFull
+		return false, errJournalFull
 	}
-	if !l.front.Hold(offset) {
-		return 0, -1, fmt.Errorf("%w: truncation to %d, readers have seen up to %d", ErrBelowHighWatermark, offset, l.front.HighWatermark())
+	if !l.front.Hold(offset, t.isRewind) {
+		return false, fmt.Errorf("%w: truncation to %d, readers have seen up to %d", ErrBelowHighWatermark, offset, l.front.HighWatermark())
 	}
 	defer l.front.Release()
-	v := l.view.Load()
-	s := v.segments[v.find(offset)]
-	if pos, err = batchStart(s, offset); err != nil {
-		return 0, -1, err
+	if err := l.locateCut(t); err != nil {
+		return false, err
 	}
 	// A full disk has changed nothing yet.
+	if err := l.lowerPoints(ctx, offset); err != nil {
+		return false, err
+	}
+	l.front.Truncate(offset)
+	return true, nil
+}
+
+// locateCut completes t. It reads only the batches that will be removed.
+func (l *Log) locateCut(t *truncation) (err error) {
+	v := l.view.Load()
+	i := v.find(t.offset)
+	if i < 0 {
+		return l.checkGap(v, 0, t.offset)
+	}
+	t.base = v.segments[i].Base
+	if t.pos, err = batchStart(v.segments[i], t.offset); err != nil {
+		return err
+	}
+	err = l.checkPlain(v.segments[i:], t.pos)
+	t.isPlain = err == nil
+	if t.offset >= l.front.HighWatermark() { // The snapshots that were kept allow the producer state to be rebuilt.
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return l.checkUnshared(v.segments[i])
+}
+
+// checkUnshared returns an error if a backup may share the file of a segment, because a cut would change both.
+func (l *Log) checkUnshared(s *segment.Segment) error {
+	path := s.Path(segment.KindLog)
+	info, err := l.o.FS.Stat(path)
+	if err == nil && vfs.IsLinked(info) {
+		return fmt.Errorf("%w: %s has another hard link, such as that of a backup, which would be cut too; "+
+			"close the log, and replace the file with a copy", ErrBelowHighWatermark, path)
+	}
+	return err
+}
+
+// checkPlain returns an error unless it can read all batches from a position of the first segment on, and none of
+// them has a producer.
+func (l *Log) checkPlain(segments []*segment.Segment, pos int64) error {
+	for _, s := range segments {
+		h, err := s.Acquire()
+		if err != nil {
+			return err
+		}
+		err = l.eachBatch(s, h.File, pos, func(b batch.Batch) (more bool, err error) {
+			if b.ProducerID() < 0 {
+				return true, nil
+			}
+			return false, fmt.Errorf("%w: the batch at offset %d is from producer %d; only records without a producer "+
+				"can be rewound, so append with AppendRecords or batch.Plain", ErrBelowHighWatermark, b.BaseOffset(), b.ProducerID())
+		})
+		if err := errors.Join(err, h.Release()); err != nil {
+			return err
+		}
+		pos = 0
+	}
+	return nil
+}
+
+// lowerPoints records points from which recovery accepts a log that ends at offset. After a shortage, or if ctx
+// has ended, nothing has changed. The caller must hold maintainMu.
+func (l *Log) lowerPoints(ctx context.Context, offset int64) error {
 	points := l.points()
 	points.RecoveryPoint = min(points.RecoveryPoint, offset)
-	if err := l.record(ctx, points); isShortage(err) || err != nil && ctx.Err() != nil {
-		return 0, -1, err
-	} else if err != nil {
-		return 0, -1, l.fail("truncate", err)
+	points.HighWatermark = min(points.HighWatermark, offset)
+	own := l.alone.points
+	isLowEnough := own != nil && own.IsDurable() && max(own.Points.RecoveryPoint, own.Points.HighWatermark) <= offset
+	if !isLowEnough {
+		err := l.withSpare(func() error { return l.record(ctx, points) })
+		if isShortage(err) || (err != nil && ctx.Err() != nil) {
+			return err
+		}
+		if err != nil {
+			return l.fail("truncate", err)
+		}
 	}
 	l.recoveryPoint = points.RecoveryPoint
-	l.front.Truncate(offset)
-	return s.Base, pos, nil
+	l.markOffered = min(l.markOffered, offset)
+	return nil
 }
 
 // lockSealed locks maintainMu when no rolled segment is left to seal. Appends must be frozen.
@@ -278,53 +392,90 @@ func (l *Log) truncateMemory(v *view, i int, pos int64) error {
 // truncateLocked cuts the files at the start of a batch at or above the recorded recovery
 // point, after truncateMemory. Readers continue meanwhile, since the list of segments that
 // they load never has a retired one.
-func (l *Log) truncateLocked(v *view, i int, offset, pos int64, cut *[]*segment.Segment) error {
-	l.syncedOffset.Store(min(l.syncedOffset.Load(), offset))
-	l.recoveryPoint = min(l.recoveryPoint, offset)
-	if l.heldSnapshot.offset > offset {
-		l.heldSnapshot = heldSnapshot{}
-	}
-	if err := l.snapshots.RemoveAbove(offset); err != nil {
-		return err
-	}
-	if err := l.removeIdleTimes(); err != nil {
+func (l *Log) truncateLocked(v *view, i int, t *truncation) error {
+	l.syncedOffset.Store(min(l.syncedOffset.Load(), t.offset))
+	l.recoveryPoint = min(l.recoveryPoint, t.offset)
+	if err := l.truncateSnapshots(t); err != nil {
 		return err
 	}
 	l.view.Store(&view{v.segments[: i+1 : i+1]}) // earlier lists keep what was behind it
 	if i+1 < len(v.segments) {
-		*cut = slices.Clone(v.segments[i+1:])
-		slices.Reverse(*cut) // the last is removed first, so that there is never a hole
+		t.removed = slices.Clone(v.segments[i+1:])
+		slices.Reverse(t.removed) // the last is removed first, so that there is never a hole
 	}
-	for _, s := range *cut {
-		if err := s.Retire(); err != nil {
-			return err
-		}
-	}
-	if err := segment.Remove(l.env, *cut...); err != nil {
+	if err := l.discard(t.removed); err != nil {
 		return err
 	}
-	if err := l.o.FS.SyncDir(l.o.Dir); err != nil { // snapshots
+	if err := l.syncNames(); err != nil {
 		return err
 	}
 	c := l.config.Load()
-	active, err := v.segments[i].Truncated(offset, pos, c.SegmentBytes, c.IndexIntervalBytes)
+	active, err := v.segments[i].Truncated(t.offset, t.pos, c.SegmentBytes, c.IndexIntervalBytes)
 	if err != nil {
 		return err
 	}
 	old, segments := v.segments[i], append(v.segments[:i:i], active)
 	l.view.Store(&view{segments})
 	l.active, l.rollAfter = active, l.o.Now().UnixMilli()
+	l.indexed[active.Base] = -indexLagMax // No checkpoint may leave the index files as they are.
 	if err := old.Retire(); err != nil {
 		return err
 	}
+	if err := l.truncateEpochs(t.offset); err != nil || t.isPlain {
+		return err
+	}
+	// Recovery would take an entry for a removed marker as a sign of damage.
+	if _, err := active.FlushTxnIndex(); err != nil && !errors.Is(err, ErrNoSpace) {
+		return err
+	}
+	if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
+		return err
+	}
+	return l.rebuildProducers(t.offset)
+}
+
+// truncateSnapshots removes the files that describe the producers above the cut. The caller must sync the names.
+func (l *Log) truncateSnapshots(t *truncation) error {
+	if l.heldSnapshot.offset > t.offset {
+		l.heldSnapshot = heldSnapshot{}
+	}
+	if l.snapshots.HasAbove(t.offset) || l.idle.hasFile.Load() {
+		l.unsyncedNames.Add(1)
+	}
+	if t.isRewind && t.isPlain { // There may be no older snapshot, and the producers of deleted batches need one.
+		if err := l.snapshots.MoveDown(t.offset); err != nil && !errors.Is(err, ErrNoSpace) {
+			return err
+		}
+	}
+	if err := l.snapshots.RemoveAbove(t.offset); err != nil {
+		return err
+	}
+	return l.removeIdleTimes()
+}
+
+// discard retires segments, and durably removes their files in this order.
+func (l *Log) discard(segments []*segment.Segment) error {
+	if len(segments) == 0 {
+		return nil
+	}
+	for _, s := range segments {
+		if err := s.Retire(); err != nil {
+			return err
+		}
+	}
+	return segment.Remove(l.env, segments...)
+}
+
+// truncateEpochs durably removes the leader epochs from offset on.
+func (l *Log) truncateEpochs(offset int64) error {
+	before := len(l.epochs.Stored())
 	l.epochs.TruncateEnd(l.epochsEnd(offset))
-	if err := l.epochs.Write(l.o.FS, l.o.Dir); err != nil {
-		return err
+	isShorter := len(l.epochs.Stored()) < before
+	err := l.epochs.Write(l.o.FS, l.o.Dir)
+	if errors.Is(err, ErrNoSpace) && !isShorter { // The file is no more wrong than before the truncation.
+		return nil
 	}
-	if err := l.o.FS.SyncDir(l.o.Dir); err != nil { // indexes
-		return err
-	}
-	return l.rebuildProducers(offset)
+	return err
 }
 
 // rebuildProducers rebuilds the producer state of the truncated log. Until then transactions

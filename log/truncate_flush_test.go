@@ -62,7 +62,7 @@ func TestTruncate_CheckpointBeforeItIsDurable(t *testing.T) {
 	b.replicate(plain(1, "stays"), ReplicaOptions{})
 	succeed(t, second(b.l.Checkpoint(t.Context())))
 	b.replicate(plain(1, "only in the journal"), ReplicaOptions{})
-	_, _, err := b.l.beginTruncation(t.Context(), 1)
+	_, err := b.l.beginTruncation(t.Context(), &truncation{offset: 1})
 	succeed(t, err)
 	if p, err := b.l.Checkpoint(t.Context()); err != nil || p.RecoveryPoint != 1 {
 		t.Fatalf("Checkpoint returned %+v, %v", p, err)

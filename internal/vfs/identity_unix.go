@@ -22,3 +22,9 @@ func machineID(info fs.FileInfo) (fileID, bool) {
 	}
 	return fileID{device: uint64(s.Dev), inode: s.Ino}, true
 }
+
+// IsLinked reports whether a file of the machine has more than one name.
+func IsLinked(info fs.FileInfo) bool {
+	s, ok := info.Sys().(*syscall.Stat_t)
+	return ok && s.Nlink > 1
+}

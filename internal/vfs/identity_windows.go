@@ -15,3 +15,6 @@ func inodeOf(info fs.FileInfo) uint64 {
 
 // machineID returns false, since Stat has no number of a file here.
 func machineID(fs.FileInfo) (fileID, bool) { return fileID{}, false }
+
+// IsLinked returns false, since Stat has no number of links here.
+func IsLinked(fs.FileInfo) bool { return false }

@@ -71,6 +71,20 @@ func replicate(ctx context.Context, follower, leader *log.Log) error {
 	return err
 }
 
+// startOver empties the follower, and makes it begin with the leader's first batch.
+func startOver(ctx context.Context, follower, leader *log.Log) error {
+	offset := leader.Frontiers().LogStart
+	first, err := leader.Read(offset, log.ReadOptions{Replica: true, BytesMax: -1})
+	if err != nil {
+		return err
+	}
+	defer first.Close()
+	for b := range first.Batches() { // The log start may be inside this batch.
+		offset = b.BaseOffset()
+	}
+	return follower.Reset(ctx, offset)
+}
+
 // replica is a log on a machine of its own.
 type replica struct {
 	*log.Log
@@ -171,7 +185,7 @@ func (p *pair) catchUp() {
 	reasons := []error{errStartOver, log.ErrOffsetOutOfRange, log.ErrUnexpectedOffset, log.ErrStaleLeaderEpoch}
 	hasDeleted := p.leader.Frontiers().LogStart > 0 || p.follower.Frontiers().LogStart > 0
 	if hasDeleted && slices.ContainsFunc(reasons, func(reason error) bool { return errors.Is(err, reason) }) {
-		p.startOver()
+		check(startOver(p.t.Context(), p.follower.Log, p.leader.Log))
 		err = p.copyAll()
 	}
 	if err != nil {
@@ -242,22 +256,6 @@ func TestGuide_AwaitWaitsForFollower(t *testing.T) {
 	check(p.leader.Await(t.Context(), 1, log.DurabilityDefault))
 }
 
-// startOver replaces the follower with an empty one that begins at the leader's first batch.
-func (p *pair) startOver() {
-	r := p.follower
-	must(r.Close(p.t.Context()))
-	r.disk = vfs.NewMem()
-	check(r.disk.Mkdir("orders-0", 0o755))
-	base := p.leader.Frontiers().LogStart
-	first := must(p.leader.Read(base, log.ReadOptions{Replica: true, BytesMax: -1}))
-	defer first.Close()
-	for b := range first.Batches() {
-		base = b.BaseOffset()
-	}
-	check(vfs.Replace(r.disk, fmt.Sprintf("orders-0/%020d.log", base), nil))
-	r.open()
-}
-
 // A follower that has deleted all its records keeps its newest epoch, and must start over if the leader has an older one.
 func TestGuide_FollowerStartsOver(t *testing.T) {
 	ctx, p := t.Context(), newPair(t)
@@ -272,7 +270,7 @@ func TestGuide_FollowerStartsOver(t *testing.T) {
 	if err := replicate(ctx, p.follower.Log, p.leader.Log); !errors.Is(err, log.ErrStaleLeaderEpoch) {
 		t.Errorf("the follower returns %v for a record of an older epoch", err)
 	}
-	p.startOver()
+	check(startOver(ctx, p.follower.Log, p.leader.Log))
 	p.catchUp()
 	p.follower.losePower()
 	p.catchUp()

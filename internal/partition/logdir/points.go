@@ -116,6 +116,9 @@ func decode(block []byte) (p Points, isValid bool) {
 	return p, bytes.Equal(block, encode(p))
 }
 
+// IsDurable reports whether the disk is known to have Points.
+func (f *PointsFile) IsDurable() bool { return f.isDurable }
+
 // Write makes p durable. After an error the file has either p or the earlier points.
 func (f *PointsFile) Write(p Points) error {
 	if f.isDurable && p == f.Points {

@@ -56,7 +56,7 @@ var ErrStartBeyondEnd = errors.New("the recorded log start is beyond the end of 
 // replica moves its start past its end, and the file of log starts may have no checksum.
 func (s *Source) IsStartUnreached() bool {
 	mayBeReplica := s.Member || s.Gaps.Scope == GapsAnywhere
-	return !mayBeReplica && s.Points.LogStart > s.Points.RecoveryPoint
+	return !mayBeReplica && s.Points.LogStart > max(s.Points.RecoveryPoint, s.ownStart)
 }
 
 // limit returns the offset at which the log ends, whatever its files have.

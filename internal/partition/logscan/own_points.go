@@ -28,6 +28,7 @@ func (s *Source) UseOwnPoints() (*logdir.PointsFile, error) {
 	}
 	own := file.Points
 	s.Points.LogStart = max(s.Points.LogStart, own.LogStart)
+	s.ownStart = own.LogStart
 	if own.HasOnlyStart() {
 		return file, nil
 	}
@@ -54,6 +55,7 @@ func (s *Source) AddOwnPoints() (*logdir.PointsFile, error) {
 	}
 	own := file.Points
 	s.Points.LogStart = max(s.Points.LogStart, own.LogStart)
+	s.ownStart = own.LogStart
 	isUnchanged := own.HasOnlyStart() || (own.Closed && own.RecoveryPoint == s.Points.RecoveryPoint)
 	if isUnchanged || s.Journaled { // A journal that has the end of the log is newer than the file.
 		return file, nil

@@ -56,7 +56,8 @@ type Source struct {
 	// cut without a copy.
 	Member bool
 
-	hasOwnStart bool // The log has recorded its start itself; see UseOwnPoints.
+	hasOwnStart bool  // The log has recorded its start itself; see UseOwnPoints.
+	ownStart    int64 // The start in the log's own file, which has a checksum.
 }
 
 // Durable returns the offset below which everything was on the device: the recovery point, or

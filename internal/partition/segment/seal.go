@@ -236,8 +236,11 @@ func RewriteLength(f vfs.File, size int64) error {
 // offset starts, and returns a new active segment. It truncates and syncs the file, and
 // removes index entries at or above offset. The old segment ends there too and stays
 // readable. The caller retires it after replacing it in the list of segments. Only the
-// writer may call it, and no flush may be in progress. The caller must sync the
-// directory. On a full disk FlushIndexes must write the indexes later.
+// writer may call it, and no flush may be in progress.
+//
+// The index files still have the removed entries, because writing them takes longer the larger
+// the segment is. Recovery ignores entries above the recovery point, so the caller must call
+// FlushIndexes before that point or a producer snapshot passes offset.
 func (s *Segment) Truncated(offset, size, limit int64, interval int) (*Segment, error) {
 	s.EndGrowth() // the new segment owns the length of the file
 	h, err := s.Acquire()
@@ -255,7 +258,9 @@ func (s *Segment) Truncated(offset, size, limit int64, interval int) (*Segment, 
 	x := NewIndexer(s.Base, offsets, times, int64(interval))
 	txns := h.Txns.Truncated(offset)
 	from := int64(0)
-	if last, ok := x.TimeIndex.Last(); ok {
+	if last, ok := x.Offsets.Last(); ok && s.Unsealed() { // Its Indexer has entered the greatest timestamp up to there.
+		from = last.Pos
+	} else if last, ok := x.TimeIndex.Last(); ok {
 		from = s.Seek(h, last.Offset)
 	}
 	if err := x.recount(h.File, from, size); err != nil {
@@ -274,9 +279,6 @@ func (s *Segment) Truncated(offset, size, limit int64, interval int) (*Segment, 
 		return nil, errors.Join(err, n.Retire())
 	}
 	n.growth.begin(size, size)
-	if err := n.FlushIndexes(); err != nil && !errors.Is(err, ErrNoSpace) {
-		return nil, errors.Join(err, n.Retire())
-	}
 	return n, nil
 }
 
@@ -286,8 +288,8 @@ func (h *Handle) truncated(offset int64) (offsets *index.Offset, times *index.Ti
 	return h.Offsets.Truncated(offset), h.Times.Truncated(offset), nil
 }
 
-// recount determines the greatest timestamp from the batches after a position, to which
-// the last entry of the time index leads, and the timestamp of the first batch.
+// recount determines the greatest timestamp from the batches after a position, up to which
+// the time index is complete, and the timestamp of the first batch.
 func (x *Indexer) recount(r vfs.File, from, size int64) error {
 	s := NewScanner(r, from, size, false)
 	defer s.Close()

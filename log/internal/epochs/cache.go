@@ -3,6 +3,8 @@ package epochs
 
 import (
 	"cmp"
+	"errors"
+	"io/fs"
 	"math"
 	"path/filepath"
 	"slices"
@@ -248,6 +250,18 @@ func (c *Cache) Write(fsys vfs.FS, dir string) error {
 		c.mu.Unlock()
 	}
 	return segment.NoSpace(err)
+}
+
+// Clear removes all epochs and their file, which needs no free space. The caller must sync the directory.
+func (c *Cache) Clear(fsys vfs.FS, dir string) error {
+	if err := fsys.Remove(filepath.Join(dir, FileName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	c.mu.Lock()
+	defer c.changed()
+	c.entries = nil
+	c.dirty = false
+	return nil
 }
 
 // IsDirty reports whether there are changes that Write has not written.

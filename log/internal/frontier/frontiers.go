@@ -16,6 +16,8 @@ import (
 type Frontiers struct {
 	// Written with mu held. Waiters are woken after it is unlocked.
 	logStart, lastStable, highWatermark, logEnd, durable atomic.Int64
+	// jumps is odd while the offsets move in a way that would let Now see them out of order.
+	jumps atomic.Uint64
 
 	mu sync.Mutex // leaf
 	// Guarded by mu.
@@ -230,11 +232,11 @@ func (f *Frontiers) SetUndecided(undecided int64) {
 
 // Hold stops the high watermark and the durable frontier at the offset of a truncation while that begins, so
 // that the records to be removed are neither read nor acknowledged. Afterwards the log end does that. Hold
-// returns false, and does nothing, if the high watermark is above the offset already.
-func (f *Frontiers) Hold(offset int64) bool {
+// returns false, and does nothing, if the high watermark is above the offset already and may not fall.
+func (f *Frontiers) Hold(offset int64, mayFall bool) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if offset < f.highWatermark.Load() {
+	if offset < f.highWatermark.Load() && !mayFall {
 		return false
 	}
 	f.cutting, f.cutAt, f.heldBack = true, offset, 0
@@ -250,13 +252,36 @@ func (f *Frontiers) Release() {
 	f.Wake()
 }
 
-// Truncate lowers the log end, and ends the generation. The caller must hold the append lock of the log.
+// Truncate lowers the log end and the frontiers above it, and ends the generation. The caller must hold the append
+// lock of the log.
 func (f *Frontiers) Truncate(offset int64) {
 	f.mu.Lock()
+	f.jumps.Add(1)
 	f.logEnd.Store(offset)
 	f.durable.Store(min(f.durable.Load(), offset))
+	f.highWatermark.Store(min(f.highWatermark.Load(), offset))
+	f.lastStable.Store(min(f.lastStable.Load(), offset))
+	f.jumps.Add(1)
 	f.mu.Unlock()
 	f.endGeneration(offset)
+	f.WakeAll()
+}
+
+// Reset moves all frontiers to an offset, and makes every earlier target count as truncated. The caller must hold
+// the append lock of the log.
+func (f *Frontiers) Reset(offset int64) {
+	const belowAll = -1
+	f.endGeneration(belowAll) // An earlier target must not look reached after a move forward.
+	f.mu.Lock()
+	f.jumps.Add(1)
+	for _, frontier := range []*atomic.Int64{&f.logStart, &f.lastStable, &f.highWatermark, &f.logEnd, &f.durable} {
+		frontier.Store(offset)
+	}
+	f.jumps.Add(1)
+	f.undecided = NoneUndecided
+	f.completed = completed{}
+	f.mu.Unlock()
+	f.endGeneration(belowAll) // Targets may have been made from the old frontiers meanwhile.
 	f.WakeAll()
 }
 

@@ -38,9 +38,22 @@ type Position struct {
 	Next    int64 // the offset of the batch that begins there
 }
 
-// Now returns the frontiers. It loads the last stable offset before the high watermark, and
-// that before the log end, so that their order is right even if they move meanwhile.
+// Now returns the frontiers. Their order is right even if they move meanwhile. It takes no lock, unless it meets a
+// truncation.
 func (f *Frontiers) Now() Offsets {
+	jumps := f.jumps.Load()
+	now := f.load()
+	if jumps%2 == 0 && f.jumps.Load() == jumps {
+		return now
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.load()
+}
+
+// load loads the last stable offset before the high watermark, and that before the log end, so that their order
+// is right while they rise.
+func (f *Frontiers) load() Offsets {
 	var now Offsets
 	now.LogStart = f.logStart.Load()
 	now.LastStable = f.lastStable.Load()

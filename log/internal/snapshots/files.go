@@ -73,6 +73,25 @@ func (s *Files) RemoveAbove(offset int64) error {
 	return s.removeAll(slices.Clone(s.offsets[i:]))
 }
 
+// MoveDown gives the oldest snapshot above offset the name for offset, if there is one. No batch between the two
+// offsets may have a producer. The caller must sync the directory.
+func (s *Files) MoveDown(offset int64) error {
+	i, found := slices.BinarySearch(s.offsets, offset)
+	if found || i == len(s.offsets) {
+		return nil
+	}
+	if err := s.env.FS.Rename(s.Path(s.offsets[i]), s.Path(offset)); err != nil {
+		return segment.NoSpace(err)
+	}
+	s.offsets[i] = offset
+	return nil
+}
+
+// HasAbove reports whether there is a snapshot above offset.
+func (s *Files) HasAbove(offset int64) bool {
+	return len(s.offsets) > 0 && s.offsets[len(s.offsets)-1] > offset
+}
+
 // RemoveBelow removes the snapshots before an offset.
 func (s *Files) RemoveBelow(offset int64) error {
 	i, _ := slices.BinarySearch(s.offsets, offset)

@@ -55,6 +55,15 @@ func open(t *testing.T) (*oncelog.Store, *log.Log) {
 	return s, l
 }
 
+func TestWriteAheadCalls_LogOfStore(t *testing.T) {
+	_, l := open(t)
+	refused(t, log.ErrOwned, map[string]error{
+		"AppendRecords": failure(l.AppendRecords(ctx, make([]batch.DraftRecord, 1), log.AppendOptions{})),
+		"Rewind":        l.Rewind(ctx, 0),
+		"Reset":         l.Reset(ctx, 5),
+	})
+}
+
 func TestOwner_LogOfStore(t *testing.T) {
 	_, l := open(t)
 	for _, o := range []log.Owner{{Log: l}, {l}, log.Own(l, struct{}{})} {
