@@ -1,120 +1,57 @@
 package oncelog
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
+	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/bufpool"
+	"github.com/oncelog/oncelog/internal/basics/goroutine"
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/store/catalog"
+	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
 )
 
 // accumulator collects the records of a producer for one partition in a batch. A batch gets its
 // sequence when it is appended, one after the other, and only successful appends use one, so a
-// refused batch leaves no gap.
+// refused batch leaves no gap. Each batch knows its own outcome; see sent.
 type accumulator struct {
 	TopicPartition
 	producer *Producer
-	at       *Partition
+
+	// These two are written with mu held.
+	tenure  atomic.Pointer[catalog.Tenure] // of the log that gets the next batch
+	retired atomic.Bool                    // its topic was deleted, and it takes no more records
 
 	mu       sync.Mutex     // held during an append, which keeps the batches in order
 	identity batch.Producer // NoProducer: the producer's own identity when the next batch begins
 	sequence int32
 	clock    recordClock
-	builder  batch.Builder
-	buffer   *bufpool.Buffer // memory of the batch; nil if there is none
-	size     int             // uncompressed size of the batch; approximate until it is complete
-	usual    int             // size of the largest recent batches, as stored
-	most     int             // maximum size of a batch that the topic certainly accepts, compressed or not
-	bytes    batch.Batch     // the batch, once it is complete
-	open     *sent           // result of the current batch; nil if there is none
+	config   *log.Config // of the topic, when the last record was added
+	most     int         // maximum size of a batch that config certainly accepts, compressed or not
+	usual    int         // size of the largest recent batches, as stored
 
-	expect Expectation // of the next batch
+	open    *sent // the batch that takes records; nil if there is none
+	builder batch.Builder
+	buffer  *bufpool.Buffer   // memory of the open batch
+	size    int               // its uncompressed size; approximate until it is complete
+	bytes   batch.Batch       // the open batch, once it is complete
+	senders []goroutine.Token // that have records in it
+	txn     *Txn              // to which it belongs; nil if there is none
+	expect  Expectation       // of the open batch, or of the next one
+	listed  bool              // the partition was added to the transaction, so the append need not do it
 
-	listed bool // the partition was added to the transaction, so the append need not do it
-
-	log *log.Log // the log of the last appended batch
-	end int64    // offset after that batch, or 0 if it is known to be durable
-	err error    // the first loss since the last Flush, or in the transaction
-
-	unseen *unseenLoss // of the last lost batch, for Store.Close
-
-	began *sent // the first batch of the ongoing transaction in log; nil if there is none
-}
-
-// sent is a batch of an accumulator, whose lock guards it.
-type sent struct {
-	accumulator *accumulator
-	log         *log.Log
-	base        int64 // set when the batch is appended
-	end         int64
-	count       int32
-	err         error       // why it was not appended
-	unseen      *unseenLoss // nil once Wait has returned err
-}
-
-// Ack refers to a record that was sent.
-type Ack struct {
-	sent *sent
-	nth  int32 // in its batch
-}
-
-// Partition returns the partition of the record, or the zero value if it was not sent.
-func (a Ack) Partition() TopicPartition {
-	if a.sent == nil {
-		return TopicPartition{}
-	}
-	return a.sent.accumulator.TopicPartition
-}
-
-// Wait returns the offset of the record once it is visible and has the durability level of the
-// topic or producer. If its batch was not appended yet, Wait appends it. A record of a
-// transaction becomes durable with the commit, so waiting before that costs an additional
-// flush.
-//
-// Errors: the reason if the record is not in the log and will not be; ErrOutcomeUnknown if that
-// is uncertain, for example because ctx ended, the disk is full or the partition failed. Then
-// call Wait again, but do not send the record again.
-func (a Ack) Wait(ctx context.Context) (offset int64, err error) {
-	if a.sent == nil {
-		return -1, ErrNotSent
-	}
-	l := a.sent.accumulator
-	if err := wait.Lock(ctx, &l.mu); err != nil {
-		return -1, pendingError(err)
-	}
-	if l.open == a.sent {
-		err = l.publish(ctx)
-	}
-	l.producer.store.producers.noteSeen(a.sent.unseen, 1)
-	a.sent.unseen = nil
-	s := *a.sent
-	l.mu.Unlock()
-	switch {
-	case s.err != nil:
-		return -1, s.err
-	case err != nil:
-		return -1, pendingError(err)
-	}
-	if err := s.log.Await(ctx, s.end, l.producer.o.Durability); err != nil {
-		return -1, fmt.Errorf("%s, offset %d: %w", l.TopicPartition, s.base+int64(a.nth), l.producer.markIfStopped(err))
-	}
-	return s.base + int64(a.nth), nil
-}
-
-// pendingError returns the error for records that could not be appended now. They will be
-// appended as soon as possible, so sending them again would store them twice.
-func pendingError(err error) error {
-	return fmt.Errorf("%w: still on the way: %w", ErrOutcomeUnknown, err)
+	claims []claim // on appended batches, in their order
+	began  *sent   // the first batch of the ongoing transaction in its log; nil if there is none
 }
 
 // recordOverhead is approximately how much a record adds to its key, value and headers.
@@ -134,67 +71,142 @@ func sizeMost(m *Message, size int) int {
 	return size + 2*recordOverhead + 2*binary.MaxVarintLen32*len(m.Headers)
 }
 
-// add adds a record to the current batch.
-func (l *accumulator) add(ctx context.Context, m *Message, identity batch.Producer) (Ack, error) {
-	o := &l.producer.o
-	size := sizeOf(m)
-	if !l.mu.TryLock() {
-		if err := wait.Lock(ctx, &l.mu); err != nil {
-			return Ack{}, err
-		}
-	}
-	defer l.mu.Unlock()
-	if s := l.producer.store; s.producers.stopped.Load() {
-		return Ack{}, l.producer.markIfStopped(s.stoppedErr())
+// add adds a record of a goroutine, or of a transaction, to the open batch. The caller holds mu.
+func (l *accumulator) add(ctx context.Context, m *Message, sender goroutine.Token, t *Txn) (Ack, error) {
+	p := l.producer
+	if p.store.producers.stopped.Load() {
+		return Ack{}, p.markIfStopped(p.store.stoppedErr())
 	}
 	var at int64
 	if m.Timestamp.IsZero() {
-		s := l.producer.store
-		at = s.clock.Correct(l.clock.now(s.options.Now))
+		at = l.now()
 	} else {
 		at = m.Timestamp.UnixMilli()
 	}
 	if at < 0 {
 		return Ack{}, fmt.Errorf("%w: %s lies before 1970", batch.ErrInvalidTimestamp, m.Timestamp)
 	}
-	if l.open != nil && (l.bytes != nil || l.size+size > o.BatchBytes || l.builder.Len()+sizeMost(m, size) > l.most) {
-		if err := l.publish(ctx); err != nil && l.open != nil {
-			return Ack{}, err // the full batch could not be appended, so there is no room
+	size := sizeOf(m)
+	most := sizeMost(m, size)
+	alone := l.mayRefuse(m, most)
+	if l.open != nil && (alone || l.bytes != nil || l.size+size > p.o.BatchBytes || l.builder.Len()+most > l.most) {
+		if err := l.publish(ctx); l.open != nil {
+			return Ack{}, err // The full batch could not be appended, so there is no room.
 		}
 	}
 	if l.open == nil {
-		l.begin(identity)
+		l.begin(t)
 	}
 	l.builder.Add(at, m.Key, m.Value, m.Headers...)
 	l.size += size
 	a := Ack{l.open, l.open.count}
 	l.open.count++
-	if l.size >= o.BatchBytes || o.Linger < 0 {
-		// Ack and Flush return its error.
-		_ = l.publish(ctx)
+	l.noteSender(sender)
+	if alone {
+		if err := l.publishAlone(ctx); err != nil {
+			return Ack{}, err
+		}
+	} else if l.size >= p.o.BatchBytes || p.o.Linger < 0 {
+		_ = l.publish(ctx) // Ack.Wait and Flush return its error.
 	}
 	return a, nil
 }
 
-// begin starts a new batch.
-func (l *accumulator) begin(identity batch.Producer) {
-	if l.producer.transactional() && l.identity != identity || l.identity == batch.NoProducer {
-		l.identity, l.sequence = identity, 0
+// now returns the timestamp for a record that has none.
+func (l *accumulator) now() int64 {
+	s := l.producer.store
+	return s.clock.Correct(l.clock.now(s.options.Now))
+}
+
+// log returns the log that gets the next batch. It looks the partition up again if the last log was closed.
+func (l *accumulator) log() (*log.Log, error) {
+	if last := l.tenure.Load().Log; !hook.Ended(last) {
+		return last, nil
 	}
+	return l.lookUpLog()
+}
+
+// lookUpLog settles the claims in the last log, and continues with the present log of the partition.
+func (l *accumulator) lookUpLog() (*log.Log, error) {
+	t, err := l.producer.store.catalog.Tenure(l.TopicPartition)
+	l.settle()
+	if err != nil {
+		return nil, err
+	}
+	l.tenure.Store(t)
+	return t.Log, nil
+}
+
+// retireIfDeleted retires the accumulator if its topic is gone and it holds nothing, and reports whether it did.
+// The caller holds mu.
+func (l *accumulator) retireIfDeleted() bool {
+	_, err := l.lookUpLog()
+	isEmpty := l.open == nil && len(l.claims) == 0 && l.expect == 0
+	if !isEmpty || !errors.Is(err, ErrUnknownPartition) {
+		return false
+	}
+	l.retired.Store(true)
+	return true
+}
+
+// readConfig takes the topic's present configuration. It returns false if the partition is not available.
+func (l *accumulator) readConfig() bool {
+	at, err := l.log()
+	if err != nil {
+		return false
+	}
+	if c := hook.LiveConfig(at); c != l.config {
+		l.config = c
+		l.most = c.BatchMost()
+		if l.producer.o.Compression != batch.CodecNone {
+			l.most = min(l.most, batch.DefaultDecompressedMax)
+		}
+		l.most -= l.most / 128 // Incompressible data becomes slightly larger.
+	}
+	return true
+}
+
+// agingMargin is how much longer than the linger time a record may wait for its append on a store that works.
+const agingMargin = time.Second
+
+// mayRefuse reports whether the topic may refuse a record that takes at most size bytes. Such a record is appended
+// at once in a batch of its own. So it costs no other record, and only the log needs to know the exact rules.
+func (l *accumulator) mayRefuse(m *Message, size int) bool {
+	if !l.readConfig() {
+		return true
+	}
+	c := l.config
+	if batch.HeaderSize+size > l.most || (c.Compact && m.Key == nil) {
+		return true
+	}
+	if c.TimestampBeforeMax|c.TimestampAfterMax == 0 || c.Timestamps == batch.LogAppendTime || m.Timestamp.IsZero() {
+		return false
+	}
+	age := l.producer.store.now().Sub(m.Timestamp)
+	mayBeOld := c.TimestampBeforeMax > 0 && age > c.TimestampBeforeMax-max(l.producer.o.Linger, 0)-agingMargin
+	mayBeAhead := c.TimestampAfterMax > 0 && age < time.Millisecond-c.TimestampAfterMax
+	return mayBeOld || mayBeAhead
+}
+
+// begin opens a new batch. The caller holds the producer's gate.
+func (l *accumulator) begin(t *Txn) {
+	p := l.producer
+	if (p.transactional() && l.identity != p.identity) || l.identity == batch.NoProducer {
+		l.identity = p.identity
+		l.sequence = 0
+	}
+	l.open = &sent{accumulator: l}
 	l.buffer = bufpool.Get(l.usual + l.usual/8)
-	l.open, l.size, l.listed = &sent{accumulator: l}, 0, false
-	l.most = math.MaxInt
-	if at, err := l.at.writable(); err == nil { // otherwise the append returns the error
-		most := at.Config().BatchMost()
-		l.most = most - most/128 // incompressible data becomes slightly larger
-	}
+	l.size = 0
+	l.txn = t
+	l.listed = false
 	l.builder.Reset(l.buffer.B[:0], batch.BuilderOptions{
-		Producer: l.identity, BaseSequence: l.sequence, LeaderEpoch: batch.None, Transactional: l.producer.transactional(),
-		Codec: l.producer.o.Compression, Level: l.producer.o.CompressionLevel,
+		Producer: l.identity, BaseSequence: l.sequence, LeaderEpoch: batch.None, Transactional: p.transactional(),
+		Codec: p.o.Compression, Level: p.o.CompressionLevel,
 	})
 }
 
-// joins reports whether the current batch will be the first one of the transaction in the
+// joins reports whether the open batch will be the first one of the transaction in the
 // partition. It returns false during an append, which adds the partition itself and may hang.
 func (l *accumulator) joins() bool {
 	if !l.mu.TryLock() {
@@ -213,8 +225,8 @@ func (l *accumulator) list() {
 	l.listed = l.open != nil && l.sequence == 0
 }
 
-// publish appends the current batch. It becomes durable soon. If there is still a current batch
-// after an error, nothing is lost, and the next publish tries again.
+// publish appends the open batch, which becomes durable soon. If the batch is still open after an error, nothing is
+// lost, and the next call tries again.
 func (l *accumulator) publish(ctx context.Context) error {
 	if l.open == nil {
 		return nil
@@ -225,25 +237,59 @@ func (l *accumulator) publish(ctx context.Context) error {
 		l.expect = expect
 		return nil
 	}
+	err := l.appendOpen(ctx)
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, ErrOutcomeUnknown):
+		// It may be in the log, but its transaction is aborted. The next batch must be valid in both cases.
+		l.identity = batch.NoProducer
+	case ctx.Err() != nil, txn.ClassOf(err) == txn.ClassRetriable:
+		return fmt.Errorf("%s: %w", l.TopicPartition, err)
+	}
+	return l.lose(err)
+}
+
+// publishAlone appends a batch with one record that the topic may refuse. It returns the error for Send if the record
+// is lost. Flush then has nothing to report, except in a transaction.
+func (l *accumulator) publishAlone(ctx context.Context) error {
+	s := l.open
+	inTransaction := l.txn != nil
+	s.refusable = !inTransaction
+	err := l.publish(ctx)
+	s.refusable = false
+	switch {
+	case err == nil || l.open == s:
+		return nil
+	case inTransaction && !isAny(err, stops) && !isAny(err, fencings):
+		return fmt.Errorf("%w: %w", ErrAbortNeeded, err)
+	}
+	return err
+}
+
+// appendOpen completes the open batch and appends it. Without an error, the batch is no longer open.
+func (l *accumulator) appendOpen(ctx context.Context) error {
 	if l.bytes == nil {
 		l.size = l.builder.Len()
 		b, err := l.builder.Finish()
 		if err != nil {
-			return l.lose(err)
+			return err
 		}
-		l.buffer.B, l.bytes, l.usual = b, b, max(len(b), l.usual-l.usual/16)
+		l.buffer.B, l.bytes = b, b
+		l.usual = max(min(len(b), l.most), l.usual-l.usual/16)
 	}
+	l.settle()
 	p := l.producer
 	p.touched.Store(true)
 	o := AppendOptions{NoWait: true, TransactionalID: p.o.TransactionalID, Expect: l.expect, listed: l.listed, built: owner.BuiltIf(l.size <= batch.DefaultDecompressedMax)}
 	l.listed = false
-	a, err := l.appendOnce(ctx, o)
+	err := l.appendOnce(ctx, &o)
 	for try := 0; try < renewalsMax && outOfStep(err) && !p.transactional(); try++ {
 		// The log lost earlier batches, is a new one, or has batches of another producer with this
 		// id. Continue with a new producer id, which it does not know.
 		if err = l.renew(ctx); err == nil {
 			batch.Retarget(l.bytes, l.identity, l.sequence)
-			a, err = l.appendOnce(ctx, o)
+			err = l.appendOnce(ctx, &o)
 		}
 	}
 	if err != nil {
@@ -253,18 +299,14 @@ func (l *accumulator) publish(ctx context.Context) error {
 		if end, refused := errors.AsType[*UnexpectedEndError](err); refused {
 			p.conflict.Store(&conflict{l.TopicPartition, end.End})
 		}
-		return l.refused(ctx, err)
+		return err
 	}
 	s := l.open
-	if s.log, err = l.at.writable(); err != nil {
-		return l.lose(fmt.Errorf("%w: %w", ErrOutcomeUnknown, err))
-	}
-	s.base, s.end = a.BaseOffset, a.LastOffset+1
-	if p.transactional() && (l.began == nil || l.began.log != s.log) {
+	if p.transactional() && (l.began == nil || l.began.tenure != s.tenure) {
 		l.began = s
 	}
-	l.log, l.end = s.log, s.end
 	l.sequence = batch.AddSequence(l.sequence, s.count)
+	l.claimAppended()
 	l.close()
 	return nil
 }
@@ -273,62 +315,41 @@ func (l *accumulator) publish(ctx context.Context) error {
 // if a batch of another producer arrives with it at the same moment.
 const renewalsMax = 8
 
-// appendOnce appends the complete batch, which is not in the log yet. It returns no error only if the
-// log then has this very batch. The log recognizes duplicates by their producer id, epoch and sequence
-// numbers alone, and a mirrored batch of another broker's producer can have the same ones.
-func (l *accumulator) appendOnce(ctx context.Context, o AppendOptions) (Appended, error) {
-	a, err := l.at.Append(ctx, l.bytes, o)
-	if (err == nil && a.Duplicate) || errors.Is(err, ErrDuplicate) {
-		// The error must not be ErrDuplicate, which means that the records are stored.
-		return a, fmt.Errorf("%w: another producer has appended with the producer id %d", ErrOutOfOrder, l.identity.ID)
-	}
-	if !errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, ErrClosed) || ctx.Err() != nil {
-		return a, err
-	}
-	// The second attempt stores the batch or finds it. If it does neither, the outcome stays unknown.
-	found, again := l.at.Append(ctx, l.bytes, o)
-	if again == nil && (!found.Duplicate || l.storedAt(found.BaseOffset)) {
-		return found, nil
-	}
-	return a, err
-}
-
-// storedAt reports whether the log certainly has the records of the complete batch at an offset.
-func (l *accumulator) storedAt(offset int64) bool {
-	f, err := l.at.Read(offset, log.ReadOptions{Replica: true, BytesMax: -1})
+// appendOnce appends the complete batch, which is not in the log yet. Without an error, the batch has its place in
+// the log, and only its durability is open.
+func (l *accumulator) appendOnce(ctx context.Context, o *AppendOptions) error {
+	at, err := l.log()
 	if err != nil {
-		return false
+		return err
 	}
-	defer f.Close()
-	for stored := range f.Batches() {
-		// The log stamps other fields of the header, which changes the checksum too.
-		sameTime := stored.BaseTimestamp() == l.bytes.BaseTimestamp()
-		return sameTime && bytes.Equal(stored[batch.HeaderSize:], l.bytes[batch.HeaderSize:])
+	var a Appended
+	err = l.producer.store.appendTo(ctx, &a, at, l.bytes, o)
+	if a.Duplicate || errors.Is(err, ErrDuplicate) {
+		// The log recognizes duplicates by their producer id, epoch and sequence numbers alone, and a mirrored batch
+		// of another broker's producer can have the same ones. The error must not be ErrDuplicate, which means
+		// that the records are stored.
+		return fmt.Errorf("%w: another producer has appended with the producer id %d", ErrOutOfOrder, l.identity.ID)
 	}
-	return false
+	s := l.open
+	unknown := errors.Is(err, ErrOutcomeUnknown)
+	switch {
+	case err == nil, unknown && a != (Appended{}): // Only the wait for a backlog has ended early.
+		s.base = a.BaseOffset
+	case unknown && !l.producer.transactional(): // The write has failed, so the end of the log does not move again.
+		s.base = at.Frontiers().LogEnd
+		s.torn = true
+	default:
+		return err
+	}
+	s.tenure = l.tenure.Load()
+	s.generation = hook.Log(at).Generation()
+	return nil
 }
 
 // outOfStep reports whether the log refused a batch because its last batch with the producer's id is
 // not the last one that the producer has appended.
 func outOfStep(err error) bool {
 	return errors.Is(err, ErrOutOfOrder) || errors.Is(err, ErrFenced) || errors.Is(err, ErrTxnState)
-}
-
-// refused handles a batch that was not appended, as far as is known.
-func (l *accumulator) refused(ctx context.Context, err error) error {
-	switch {
-	case errors.Is(err, ErrOutcomeUnknown):
-		// It may be in the log, so the next batch must be valid in both cases.
-		l.identity = batch.NoProducer
-		if !l.producer.transactional() {
-			if e := l.renew(context.WithoutCancel(ctx)); e != nil {
-				err = errors.Join(err, e)
-			}
-		}
-	case ctx.Err() != nil, txn.ClassOf(err) == txn.ClassRetriable:
-		return fmt.Errorf("%s: %w", l.TopicPartition, err)
-	}
-	return l.lose(err)
 }
 
 // renew gets a new producer id.
@@ -341,81 +362,53 @@ func (l *accumulator) renew(ctx context.Context) error {
 	return nil
 }
 
-// lose drops the current batch with an error.
-func (l *accumulator) lose(err error) error {
-	err = fmt.Errorf("%d records to %s: %w", l.open.count, l.TopicPartition, l.producer.markIfStopped(err))
-	l.open.err = err
-	if l.err == nil {
-		l.err = err
+// lose drops the open batch with an error.
+func (l *accumulator) lose(cause error) error {
+	s := l.open
+	err := s.lose(cause)
+	if l.txn != nil { // A transaction cannot commit after a loss.
+		l.txn.lose(err)
 	}
-	if p := l.producer; !p.transactional() { // A transaction cannot commit after a loss.
-		l.unseen = p.store.producers.noteLoss(l.unseen, err)
-		l.open.unseen = l.unseen
+	if !s.refusable {
+		for _, sender := range l.senders {
+			l.producer.losses.add(claim{batch: s, sender: sender}, err)
+		}
 	}
 	l.close()
 	return err
 }
 
-// close releases the memory of the batch.
+// close releases the memory of the open batch.
 func (l *accumulator) close() {
 	bufpool.Put(l.buffer)
-	l.open, l.bytes, l.buffer, l.expect = nil, nil, nil, Expectation(0)
+	l.open, l.bytes, l.buffer = nil, nil, nil
+	l.senders = l.senders[:0]
+	l.txn = nil
+	l.expect = 0
 }
 
-// drop discards what was not appended, for an abort.
+// drop discards what was not appended, and forgets the batches of a transaction that ends.
 func (l *accumulator) drop() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.open != nil {
 		_ = l.lose(ErrAborted)
 	}
-	l.err, l.end, l.expect = nil, 0, Expectation(0)
+	l.claims = slices.Delete(l.claims, 0, len(l.claims))
+	l.expect = 0
 	l.began = nil
 }
 
-// flush appends the current batch.
+// flush appends the open batch. It returns an error only if the batch may still be open.
 func (l *accumulator) flush(ctx context.Context) error {
 	if err := wait.Lock(ctx, &l.mu); err != nil {
 		return err
 	}
 	defer l.mu.Unlock()
-	return l.publish(ctx)
-}
-
-// await waits until the appended batches are durable, and returns what was lost.
-func (l *accumulator) await(ctx context.Context) error {
-	if err := wait.Lock(ctx, &l.mu); err != nil {
+	if err := l.publish(ctx); l.open != nil {
 		return err
 	}
-	at, end, lost := l.log, l.end, l.reportLoss()
-	l.mu.Unlock()
-	var err error
-	if end > 0 {
-		err = at.Await(ctx, end, l.producer.o.Durability)
-	}
-	if err != nil {
-		err = fmt.Errorf("%s: %w", l.TopicPartition, l.producer.markIfStopped(err))
-		if ctx.Err() != nil {
-			return errors.Join(lost, err)
-		}
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.end == end {
-		l.end = 0
-	}
-	lost = cmp.Or(lost, l.reportLoss()) // A batch may have been lost during the wait.
-	if !l.producer.transactional() {    // a commit must report the loss, even if it was returned before
-		l.err = nil // returned only once
-	}
-	return errors.Join(lost, err)
-}
-
-// reportLoss returns the first loss, which the caller must return to the program. The caller holds mu.
-func (l *accumulator) reportLoss() error {
-	l.producer.store.producers.noteSeen(l.unseen, math.MaxInt)
-	l.unseen = nil
-	return l.err
+	return nil
 }
 
 // idle reports whether there is nothing left to append. It returns false during an append.
@@ -425,11 +418,4 @@ func (l *accumulator) idle() bool {
 	}
 	defer l.mu.Unlock()
 	return l.open == nil
-}
-
-// lost returns the first error of a lost batch.
-func (l *accumulator) lost() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.err
 }

@@ -62,6 +62,12 @@ package oncelog
 // function, and waits once; see docs/internals/decisions/transactions.md. Groups.Commit appends the offsets as one
 // batch, and Groups.Fetch reads them back from the log; see docs/internals/decisions/internal-topics.md.
 //
+// # Producers
+//
+// A Producer has an accumulator for each partition, which fills one batch at a time. Only the batch knows whether it is
+// stored or lost (ack.go). The accumulator notes who is waiting for that (accumulator_claims.go), and the producer keeps
+// the losses that its callers have not handled (producer_losses.go); see docs/internals/decisions/flush.md.
+//
 // # Locks
 //
 // These locks may be held during I/O or waits. They are taken in this order:

@@ -3,15 +3,14 @@ package oncelog
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/goroutine"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -56,8 +55,13 @@ const (
 // Producer sends records in batches. Each record is stored once, in the order in which the
 // records were sent to its partition. It is safe for concurrent use.
 //
-// Without a transactional id, call Send, and then Flush or Ack.Wait before you rely on the
-// records. With one, call Begin, then Send, and Commit or Abort of the transaction.
+// Without a transactional id, a record is not safe when Send returns. In a server whose requests
+// share a producer, call SendAndWait, which waits only for the caller's own records:
+//
+//	_, err := producer.SendAndWait(ctx, "orders", oncelog.Message{Value: order})
+//
+// To send many records, call Send for each, and then Flush, which waits for those of all goroutines.
+// With a transactional id, call Begin, then Send, and Commit or Abort of the transaction.
 //
 // In steady state a batch costs one small allocation, and a transaction another.
 type Producer struct {
@@ -76,6 +80,7 @@ type Producer struct {
 	touched  atomic.Bool // the transaction may have reached a log
 	idTaken  atomic.Bool // a partition has a foreign epoch for the producer id, so Begin gets a new one
 
+	losses    losses
 	twoPhase  twoPhase
 	accepting accepting
 
@@ -133,8 +138,9 @@ func (s *Store) NewProducer(ctx context.Context, o ProducerOptions) (*Producer, 
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	if !p.transactional() {
-		s.producers.add(p)
+		p.losses.producers = s.producers
 	}
+	s.producers.add(p)
 	return p, nil
 }
 
@@ -151,9 +157,12 @@ func (p *Producer) ID() batch.Producer {
 // without a key fill one partition after the other. The Ack and Flush return whether the record
 // was stored.
 //
-// An error means that this record was not added: ErrUnknownPartition, ErrInternalTopic,
-// ErrTxnNeeded, ErrClosed, the error of ctx; and ErrNoSpace while there is no space for the
-// previous batch.
+// An error means that this record was not added, and it does not affect other records:
+//   - batch.ErrTooLarge, ErrBatchTooLarge or batch.ErrDecompressedTooLarge if it is too large for the topic.
+//   - batch.ErrInvalidRecord if it has no key and the topic is compacted.
+//   - batch.ErrInvalidTimestamp if the topic does not allow its timestamp.
+//   - ErrNoSpace while there is no space for the previous batch.
+//   - ErrUnknownPartition, ErrInternalTopic, ErrTxnNeeded, ErrClosed, and the error of ctx.
 func (p *Producer) Send(ctx context.Context, topic string, m Message) (Ack, error) {
 	if p.transactional() {
 		return Ack{}, ErrTxnNeeded
@@ -169,6 +178,40 @@ func (p *Producer) SendTo(ctx context.Context, tp TopicPartition, m Message) (Ac
 	return p.send(ctx, nil, "", &tp, &m)
 }
 
+// SendAndWait sends records to a topic, and returns nil once all of them are visible and have their
+// durability level. Records of other goroutines do not affect its result. Concurrent calls share
+// their flushes.
+//
+// It returns an Ack for each message, whose Wait then gives the offset at once. The records are not
+// stored atomically, so after an error, Wait of each Ack says what has become of its record. If
+// Send refuses a record, the later ones are not sent, and their Acks return ErrNotSent.
+//
+// It returns the errors of Send and of Ack.Wait. After ErrOutcomeUnknown, call Wait of the Acks
+// instead of sending the records again.
+func (p *Producer) SendAndWait(ctx context.Context, topic string, messages ...Message) ([]Ack, error) {
+	acks := make([]Ack, len(messages))
+	var refusal error
+	n := 0
+	for ; n < len(messages); n++ {
+		acks[n], refusal = p.Send(ctx, topic, messages[n])
+		if refusal != nil {
+			break
+		}
+	}
+	for _, a := range acks[:n] { // All batches are appended first, so that one flush serves them.
+		_ = a.sent.append(ctx) // Wait tries again, and returns the error.
+	}
+	var loss, unknown error
+	for _, a := range acks[:n] {
+		if _, err := a.Wait(ctx); errors.Is(err, ErrOutcomeUnknown) {
+			unknown = cmp.Or(unknown, err)
+		} else {
+			loss = cmp.Or(loss, err)
+		}
+	}
+	return acks, errors.Join(refusal, loss, unknown)
+}
+
 func (p *Producer) send(ctx context.Context, t *Txn, topic string, to *TopicPartition, m *Message) (Ack, error) {
 	if err := ctx.Err(); err != nil {
 		return Ack{}, err
@@ -180,18 +223,29 @@ func (p *Producer) send(ctx context.Context, t *Txn, topic string, to *TopicPart
 	if err := p.usable(t); err != nil {
 		return Ack{}, err
 	}
-	l, err := p.accumulator(topic, to, m)
+	l, err := p.lockAccumulator(ctx, topic, to, m)
 	if err != nil {
 		return Ack{}, err
 	}
-	a, err := l.add(ctx, m, p.identity)
+	defer l.mu.Unlock()
+	sender := p.caller()
+	a, err := l.add(ctx, m, sender, t)
 	if err != nil {
 		return a, err
 	}
-	if p.o.Linger > 0 || !l.idle() {
+	p.losses.sentAgain(sender)
+	if l.open != nil {
 		p.arm()
 	}
 	return a, nil
+}
+
+// caller returns the key under which the losses of the calling goroutine are kept.
+func (p *Producer) caller() goroutine.Token {
+	if p.transactional() {
+		return anyone
+	}
+	return goroutine.Current()
 }
 
 // arm starts the timer that appends incomplete batches. With Linger below 0 it is needed if a
@@ -234,43 +288,6 @@ func (p *Producer) fail(err error) error {
 	return p.failed
 }
 
-// accumulator returns the accumulator for a record. It creates it if necessary.
-func (p *Producer) accumulator(topic string, to *TopicPartition, m *Message) (*accumulator, error) {
-	l := p.recent.Load()
-	if l != nil && to != nil && l.TopicPartition == *to {
-		return l, nil
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	var tp TopicPartition
-	var err error
-	if to != nil {
-		tp = *to
-	} else if tp, err = p.partitioner.choose(topic, m.Key, sizeOf(m), p.o.BatchBytes); err != nil {
-		return nil, err
-	}
-	if l != nil && l.TopicPartition == tp {
-		return l, nil
-	}
-	if l = p.accumulators[tp]; l == nil {
-		if _, err := p.store.writable(tp); err != nil {
-			return nil, err
-		}
-		l = &accumulator{TopicPartition: tp, producer: p, at: &Partition{store: p.store, name: tp}, identity: batch.NoProducer}
-		p.accumulators[tp] = l
-		p.order = append(p.order, l)
-	}
-	p.recent.Store(l)
-	return l, nil
-}
-
-// all returns the accumulators. None is ever removed.
-func (p *Producer) all() []*accumulator {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.order
-}
-
 // lingered appends the batches whose time is over.
 func (p *Producer) lingered() {
 	p.gate.RLock()
@@ -282,8 +299,9 @@ func (p *Producer) lingered() {
 	p.enlist(p.ctx)
 	again := false
 	for _, l := range p.all() {
-		again = l.flush(p.ctx) != nil && !l.idle() || again
+		again = l.flush(p.ctx) != nil || again
 	}
+	p.followPartitions()
 	if again {
 		p.arm()
 	}
@@ -291,8 +309,14 @@ func (p *Producer) lingered() {
 
 // Flush waits until everything sent before is visible and has its durability level.
 //
-// Errors: the first loss since the last Flush; ErrOutcomeUnknown with the reason for records
-// that are still to be appended: call Flush again; that of ctx.
+// If a record that the calling goroutine has sent is lost, Flush returns the reason, and does so
+// again until that goroutine has sent another record. It also returns the loss of another
+// goroutine's record, until some Flush has reported that and a record was sent afterwards. So an
+// error does not say which records to send again. Ack.Wait and SendAndWait do. In a transaction,
+// Flush returns a loss until the transaction ends.
+//
+// After ErrOutcomeUnknown, some records are neither stored nor lost yet. Call Flush again, as
+// Ack.Wait describes. Flush also returns ErrClosed, and the error of ctx.
 func (p *Producer) Flush(ctx context.Context) error {
 	if err := p.rlock(ctx); err != nil {
 		return err
@@ -306,21 +330,31 @@ func (p *Producer) Flush(ctx context.Context) error {
 
 func (p *Producer) flush(ctx context.Context) error {
 	p.enlist(ctx)
-	accumulators, errs := p.all(), error(nil)
+	accumulators := p.all()
+	caller := p.caller()
+	var unknown error
 	for _, l := range accumulators {
-		if err := l.flush(ctx); err != nil && !l.idle() { // the errors of lost batches are returned below
-			errs = errors.Join(errs, pendingError(err))
+		if err := l.flush(ctx); err != nil {
+			unknown = errors.Join(unknown, pendingError(err))
 		}
 	}
 	for _, l := range accumulators {
-		errs = errors.Join(errs, l.await(ctx))
+		if err := l.await(ctx, caller); err != nil {
+			unknown = errors.Join(unknown, err)
+		}
 	}
-	return errs
+	p.followPartitions()
+	if unknown != nil {
+		return errors.Join(p.losses.report(caller, lossSuspected), unknown)
+	}
+	return p.losses.report(caller, lossReported)
 }
 
 // Close sends the remaining records and closes the producer. It aborts an ongoing transaction,
 // unless that is prepared.
-// Errors: those of Flush, Commit and Abort. After an error it can be called again.
+//
+// It returns the errors of Flush, Commit and Abort. After ErrOutcomeUnknown, call it again to find out.
+// Once a record is lost, every later call returns that error.
 func (p *Producer) Close(ctx context.Context) error {
 	if err := p.lock(ctx); err != nil {
 		return err
@@ -363,74 +397,6 @@ type reading struct{ gate *sync.RWMutex }
 func (r reading) Lock()         { r.gate.RLock() }
 func (r reading) TryLock() bool { return r.gate.TryRLock() }
 func (r reading) Unlock()       { r.gate.RUnlock() }
-
-// partitioner chooses partitions as Kafka's producers do. Records with a key go to a partition
-// by the hash of the key, so that a key stays in its partition as long as the number of
-// partitions does not change. Records without a key go to one partition until a batch is full,
-// and then to another. Its methods are called with the lock of the producer held.
-type partitioner struct {
-	store  *Store
-	sticky map[string]*stickiness
-}
-
-// stickiness is the current partition for records without a key of one topic.
-type stickiness struct {
-	nth  int // partition of the topic
-	left int // bytes until the partition changes
-}
-
-// choose returns the partition for a record of about size bytes. batchBytes is how much goes to
-// one partition before the next.
-func (p *partitioner) choose(topic string, key []byte, size, batchBytes int) (TopicPartition, error) {
-	n := p.store.catalog.Width(topic)
-	if n == 0 {
-		return TopicPartition{}, fmt.Errorf("%w: topic %q", ErrUnknownPartition, topic)
-	}
-	nth := 0
-	switch {
-	case key != nil:
-		nth = int(murmur2(key)&0x7fffffff) % n
-	case n > 1:
-		s := p.sticky[topic]
-		if s == nil {
-			s = &stickiness{nth: rand.IntN(n), left: batchBytes}
-			p.sticky[topic] = s
-		}
-		if s.left <= 0 {
-			s.nth, s.left = s.nth+1+rand.IntN(n-1), batchBytes
-		}
-		s.left -= size
-		nth = s.nth % n
-	}
-	tp, found := p.store.catalog.Nth(topic, nth)
-	if !found { // the topic was deleted meanwhile, and created again with fewer partitions
-		return TopicPartition{}, fmt.Errorf("%w: topic %q", ErrUnknownPartition, topic)
-	}
-	return tp, nil
-}
-
-// murmur2 is the hash of Kafka's clients: 32 bits, with their seed.
-func murmur2(key []byte) uint32 {
-	const seed, m, r = 0x9747b28c, 0x5bd1e995, 24
-	h := uint32(seed) ^ uint32(len(key))
-	for ; len(key) >= 4; key = key[4:] {
-		k := binary.LittleEndian.Uint32(key) * m
-		k = (k ^ k>>r) * m
-		h = h*m ^ k
-	}
-	switch len(key) {
-	case 3:
-		h ^= uint32(key[2]) << 16
-		fallthrough
-	case 2:
-		h ^= uint32(key[1]) << 8
-		fallthrough
-	case 1:
-		h = (h ^ uint32(key[0])) * m
-	}
-	h = (h ^ h>>13) * m
-	return h ^ h>>15
-}
 
 // recordClock gives records their timestamps, in ms. time.Now reads two clocks, and would take a
 // third of the time of a Send. So recordClock reads only the monotonic one until the millisecond

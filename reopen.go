@@ -21,6 +21,7 @@ func (s *Store) Reopen(ctx context.Context, tp TopicPartition) error {
 	if err := s.catalog.Reopen(ctx, tp); err != nil {
 		return err
 	}
+	s.producers.followPartitions()
 	return s.afterReopen(ctx, tp)
 }
 

@@ -15,9 +15,8 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/wait"
 )
 
-// openProducers has the producers of a store that may hold records which are in no log yet, so that
-// closing the store can append them. Transactional producers are left out, because their records
-// count only once they are committed. The zero value has no producers.
+// openProducers has the producers of a store, so that closing the store can append their last records, and so
+// that they can follow partitions that are reopened or deleted. The zero value has no producers.
 type openProducers struct {
 	stopped atomic.Bool // Producers refuse new records. They check it with the lock of the accumulator held.
 
@@ -29,7 +28,7 @@ type openProducers struct {
 	losses []*unseenLoss
 }
 
-// unseenLoss counts the lost batches of an accumulator that neither Ack.Wait nor Flush has reported.
+// unseenLoss counts the lost batches of a producer that neither Ack.Wait nor Flush has reported.
 // The lock of openProducers guards it. It must not refer to the producer.
 type unseenLoss struct {
 	batches int
@@ -107,18 +106,30 @@ func removeProducer(r registration) {
 	delete(o.all, r.producer)
 }
 
-// holding returns the producers that hold records, in the order of their ids.
-func (o *openProducers) holding() (holding []*Producer) {
+// list returns the producers that have not been collected, in no order.
+func (o *openProducers) list() (all []*Producer) {
 	o.mu.Lock()
-	var all []*Producer
+	defer o.mu.Unlock()
 	for key := range o.all {
 		if p := key.Value(); p != nil {
 			all = append(all, p)
 		}
 	}
-	o.mu.Unlock()
-	for _, p := range all {
-		if slices.ContainsFunc(p.all(), func(l *accumulator) bool { return !l.idle() }) {
+	return all
+}
+
+// followPartitions is called after a partition was reopened or deleted.
+func (o *openProducers) followPartitions() {
+	for _, p := range o.list() {
+		p.followPartitions()
+	}
+}
+
+// holding returns the producers that hold records, in the order of their ids. Transactional producers are left
+// out, because their records count only once they are committed.
+func (o *openProducers) holding() (holding []*Producer) {
+	for _, p := range o.list() {
+		if !p.transactional() && slices.ContainsFunc(p.all(), func(l *accumulator) bool { return !l.idle() }) {
 			holding = append(holding, p)
 		}
 	}
@@ -151,7 +162,7 @@ func (s *Store) appendLastRecords(ctx context.Context) error {
 	appendAll := func() (errs error) {
 		for _, p := range holding {
 			for _, l := range p.all() {
-				if err := l.flush(ctx); err != nil && !l.idle() { // A lost batch counts as an unseen loss.
+				if err := l.flush(ctx); err != nil { // A lost batch counts as an unseen loss.
 					errs = errors.Join(errs, err)
 				}
 			}

@@ -230,6 +230,7 @@ func (s *Store) DeleteTopic(ctx context.Context, name string) error {
 		return err
 	}
 	id, err := s.deleteTopic(ctx, name)
+	s.producers.followPartitions()
 	if err == nil { // without topicsMu: it waits for writers of dead letters, which may create their topic
 		s.shares.TopicDeleted(ctx, id)
 	}

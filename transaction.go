@@ -196,9 +196,10 @@ func (t *Txn) leave(ctx context.Context) error {
 // Send does the same as Producer.Send in the transaction. Additional errors: ErrTxnEnded,
 // ErrPrepared.
 //
-// An error of Send does not end the transaction, which can still be committed without that record. So send
-// the record again, or abort. Only a record that Send has taken and that is lost later, for example because it is
-// too large, makes Commit fail with ErrAbortNeeded. So do the errors of Accept and SendOffsets.
+// If the topic refuses the record, for example because it is too large, the error also wraps ErrAbortNeeded, and
+// the transaction cannot be committed. Neither can it after a record was lost later, or after an error of Accept or
+// SendOffsets. After any other error of Send, it can still be committed without that record. So send the record
+// again, or abort.
 func (t *Txn) Send(ctx context.Context, topic string, m Message) (Ack, error) {
 	return t.producer.send(ctx, t, topic, nil, &m)
 }
@@ -276,6 +277,7 @@ func (p *Producer) enlist(ctx context.Context, others ...TopicPartition) bool {
 		return false
 	}
 	defer p.enlisting.Unlock()
+	defer func() { clear(p.joined) }() // It must not keep the accumulators of deleted topics.
 	p.joining, p.joined = append(p.joining[:0], others...), p.joined[:0]
 	for _, l := range p.all() {
 		if l.joins() {

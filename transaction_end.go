@@ -68,10 +68,9 @@ func (t *Txn) sendRest(ctx context.Context) error {
 	}
 	listed := p.enlist(ctx, p.accepting.sortUnstaged()...)
 	for _, l := range p.all() {
-		if err := l.flush(ctx); err != nil && !l.idle() {
+		if err := l.flush(ctx); err != nil {
 			return err
 		}
-		t.lose(l.lost())
 		t.lose(l.checkOngoing(ctx))
 	}
 	if err := t.stageAccepted(ctx, listed); err != nil { // last, because locks cannot expire from here on
@@ -218,4 +217,6 @@ func (t *Txn) done(ctx context.Context) {
 	for _, l := range t.producer.all() {
 		l.drop()
 	}
+	t.producer.losses.endTransaction()
+	t.producer.followPartitions()
 }

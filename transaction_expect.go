@@ -3,7 +3,6 @@ package oncelog
 import (
 	"context"
 
-	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -34,11 +33,8 @@ func (t *Txn) Expect(ctx context.Context, tp TopicPartition, offset int64) error
 	if err := p.usable(t); err != nil {
 		return err
 	}
-	l, err := p.accumulator("", &tp, nil)
+	l, err := p.lockAccumulator(ctx, "", &tp, nil)
 	if err != nil {
-		return err
-	}
-	if err := wait.Lock(ctx, &l.mu); err != nil {
 		return err
 	}
 	defer l.mu.Unlock()

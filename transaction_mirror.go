@@ -29,10 +29,10 @@ func (l *accumulator) transactionState() (began *sent, info ProducerInfo, known 
 	l.mu.Lock()
 	began = l.began
 	l.mu.Unlock()
-	if began == nil || hook.Ended(began.log) {
+	if began == nil || hook.Ended(began.tenure.Log) {
 		return nil, info, false
 	}
-	info, known = began.log.Producer(l.producer.identity.ID)
+	info, known = began.tenure.Log.Producer(l.producer.identity.ID)
 	return began, info, known
 }
 
@@ -44,7 +44,7 @@ func (l *accumulator) checkOngoing(ctx context.Context) error {
 	if began == nil {
 		return nil
 	}
-	start := began.log.Frontiers().LogStart
+	start := began.tenure.Log.Frontiers().LogStart
 	ongoing := known && info.TxnFirst >= 0 && info.TxnFirst <= max(began.base, start)
 	if ongoing && info.Producer == p.identity {
 		return nil
@@ -55,7 +55,7 @@ func (l *accumulator) checkOngoing(ctx context.Context) error {
 	if ClassOf(p.store.transactions.Verify(ctx, p.o.TransactionalID, p.identity, nil)) == ClassFatal {
 		return nil // the coordinator has ended the transaction, and refuses the commit with the reason
 	}
-	if start >= began.log.Frontiers().LogEnd {
+	if start >= began.tenure.Log.Frontiers().LogEnd {
 		return nil // all records were deleted on purpose
 	}
 	return fmt.Errorf("%w: a marker or a batch of another producer with the id %d has ended the transaction in %s",
@@ -74,5 +74,5 @@ func (l *accumulator) abortIfTakenOver(ctx context.Context) {
 	p.noteNewerEpoch(p.identity)
 	m := batch.Marker{Producer: info.Producer, CoordinatorEpoch: max(info.CoordinatorEpoch, 0), Timestamp: p.store.now().UnixMilli()}
 	// If this fails, the transaction hangs in the partition, and Transactions().Hanging reports it.
-	_, _ = began.log.AppendMarker(ctx, m, log.MarkerOptions{NoWait: true})
+	_, _ = began.tenure.Log.AppendMarker(ctx, m, log.MarkerOptions{NoWait: true})
 }

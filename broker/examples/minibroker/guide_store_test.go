@@ -43,11 +43,11 @@ func post(producer *oncelog.Producer, w http.ResponseWriter, r *http.Request) er
 	if err != nil {
 		return err
 	}
-	ack, err := producer.Send(r.Context(), r.PathValue("topic"), oncelog.Message{Value: value})
+	acks, err := producer.SendAndWait(r.Context(), r.PathValue("topic"), oncelog.Message{Value: value})
 	if err != nil {
 		return err
 	}
-	offset, err := ack.Wait(r.Context()) // Respond only when the record is durable.
+	offset, err := acks[0].Wait(r.Context()) // It returns at once, because the record is durable.
 	if err != nil {
 		return err
 	}

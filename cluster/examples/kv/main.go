@@ -71,12 +71,8 @@ func lead(ctx context.Context, store *oncelog.Store, front *cluster.Forwarder) (
 	apply := func(r *oncelog.Record) error { values[string(r.Key)] = string(r.Value); return nil }
 	mux.HandleFunc("PUT /{key}", func(w http.ResponseWriter, r *http.Request) {
 		value, err := io.ReadAll(r.Body)
-		var ack oncelog.Ack
 		if err == nil {
-			ack, err = producer.Send(r.Context(), "kv", oncelog.Message{Key: []byte(r.PathValue("key")), Value: value})
-		}
-		if err == nil {
-			_, err = ack.Wait(r.Context())
+			_, err = producer.SendAndWait(r.Context(), "kv", oncelog.Message{Key: []byte(r.PathValue("key")), Value: value})
 		}
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)

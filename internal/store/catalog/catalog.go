@@ -83,6 +83,11 @@ func (c *Catalog) placeLocked(list ...*partition) {
 		if p.log != nil {
 			own(p.log).LimitProducers(&c.producers)
 		}
+		if c.member == nil {
+			p.succeed(c.partitions[p.Partition])
+		} else {
+			p.succeed(nil)
+		}
 		c.partitions[p.Partition] = p
 	}
 	c.member.stamp(list)

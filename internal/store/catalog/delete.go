@@ -65,6 +65,7 @@ func (c *Catalog) drop(ch *datadir.Change) error {
 	for tp, p := range c.partitions {
 		if tp.Topic == name {
 			delete(c.partitions, tp)
+			p.endTenure()
 			if p.log != nil {
 				gone = append(gone, p)
 			} else {

@@ -12,7 +12,16 @@ import (
 // partitionMap finds the open partition for an append or a read. Readers take no lock, which
 // all processors would write to. Changes are made under registry.mu, and copy what they change.
 type partitionMap struct {
-	topics atomic.Pointer[map[string][]*partition] // partitions of each topic, ordered by index
+	topics  atomic.Pointer[map[string][]*partition] // partitions of each topic, ordered by index
+	changed atomic.Pointer[chan struct{}]           // is closed when topics is replaced
+}
+
+// store replaces the partitions, and wakes the goroutines that wait for that.
+func (r *partitionMap) store(next map[string][]*partition) {
+	r.topics.Store(&next)
+	if last := r.changed.Swap(new(make(chan struct{}))); last != nil {
+		close(*last)
+	}
 }
 
 // find returns the partition of that name, or nil.
@@ -50,14 +59,14 @@ func (r *partitionMap) place(list ...*partition) {
 		}
 		next[p.Topic] = of
 	}
-	r.topics.Store(&next)
+	r.store(next)
 }
 
 // remove removes a topic.
 func (r *partitionMap) remove(name string) {
 	next := maps.Clone(*r.topics.Load())
 	delete(next, name)
-	r.topics.Store(&next)
+	r.store(next)
 }
 
 // of returns the partitions of a topic, ordered by index. The caller must not modify the list.

@@ -43,6 +43,7 @@ type partition struct {
 	around  *log.Log // for reading what is not damaged; nil if nothing is damaged or nothing can be read
 	visible int64    // the high watermark of the log that Reopen has closed
 	missing bool     // the directory is gone, and no file has anything of the partition
+	tenure  *Tenure  // of log, or else of the last log that has served; nil if there was none
 	seen    seen     // only the maintenance loop uses it
 }
 
@@ -62,6 +63,18 @@ func (p *partition) abandon() error {
 // ErrPartitionMissing); log.ErrClosed. With a *log.CorruptionError it may also return a log,
 // which is read-only and has what is not damaged.
 func (r *registry) Partition(tp topic.Partition) (*log.Log, error) {
+	p, err := r.lookUp(tp)
+	if err != nil {
+		return nil, err
+	}
+	if p.log == nil {
+		return p.around, p.err
+	}
+	return p.log, nil
+}
+
+// lookUp returns a partition without taking a lock.
+func (r *registry) lookUp(tp topic.Partition) (*partition, error) {
 	if invariant.Enabled {
 		r.lookups.Add(1)
 	}
@@ -72,10 +85,7 @@ func (r *registry) Partition(tp topic.Partition) (*log.Log, error) {
 	case p == nil:
 		return nil, fmt.Errorf("%w: %s", ErrUnknownPartition, tp)
 	}
-	if p.log == nil {
-		return p.around, p.err
-	}
-	return p.log, nil
+	return p, nil
 }
 
 // Lookups returns how often Partition was called. It only counts with the build tag
@@ -85,6 +95,10 @@ func (r *registry) Lookups() int64 { return r.lookups.Load() }
 // Width returns how many partitions of a topic are in this directory, 0 if there is no such
 // topic. Like Nth it takes no lock and allocates nothing.
 func (r *registry) Width(name string) int { return len(r.partitionMap.of(name)) }
+
+// LayoutChanged returns a channel that is closed when a partition is added, replaced or removed. Until then, every
+// call returns the same channel. It takes no lock.
+func (r *registry) LayoutChanged() <-chan struct{} { return *r.partitionMap.changed.Load() }
 
 // Nth returns the partition of a topic that n others precede, of those in this directory. It
 // returns false if there are not so many.

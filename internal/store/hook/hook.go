@@ -22,10 +22,18 @@ import (
 // interface, and the arguments of every append would then be allocated on the heap.
 var Log = owner.Bind(log.Hold)
 
-// The next three functions run in every append. They avoid the indirect calls of Log.
+// The next functions run in every append, or for every record of a producer. They avoid the indirect calls of Log.
 
 // Ended is Log(l).Ended.
 func Ended(l *log.Log) bool { return log.Hold(l, owner.Store()).Ended() }
+
+// LiveConfig is Log(l).LiveConfig.
+func LiveConfig(l *log.Log) *log.Config { return log.Hold(l, owner.Store()).LiveConfig() }
+
+// Reached is Log(l).Reached.
+func Reached(l *log.Log, end int64, level log.Durability) bool {
+	return log.Hold(l, owner.Store()).Reached(end, level)
+}
 
 // AppendTo is Log(l).AppendTo.
 func AppendTo(
@@ -37,6 +45,12 @@ func AppendTo(
 // AppendDraft is Log(l).AppendDraft.
 func AppendDraft(ctx context.Context, l *log.Log, a *log.Appended, d *batch.Draft, o *log.AppendOptions) error {
 	return log.Hold(l, owner.Store()).AppendDraft(ctx, a, d, o)
+}
+
+// Generation is the result of Log(l).Generation, whose type is internal to package log.
+type Generation interface {
+	// Truncated reports whether a later truncation has removed the record just below offset.
+	Truncated(offset int64) bool
 }
 
 // StoreLog returns the log of a partition of an *oncelog.Store, for tools and tests. If a damaged

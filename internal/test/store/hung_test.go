@@ -178,7 +178,10 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 	},
 	"Producer.Resolve": func(ctx context.Context, b *hungBed) { _ = b.heir.Resolve(ctx, b.prepared) },
 	"Producer.Send":    func(ctx context.Context, b *hungBed) { _, _ = b.producer.Send(ctx, "a", oncelog.Message{}) },
-	"Producer.SendTo":  func(ctx context.Context, b *hungBed) { _, _ = b.producer.SendTo(ctx, b.at, oncelog.Message{}) },
+	"Producer.SendAndWait": func(ctx context.Context, b *hungBed) {
+		_, _ = b.producer.SendAndWait(ctx, "a", oncelog.Message{})
+	},
+	"Producer.SendTo": func(ctx context.Context, b *hungBed) { _, _ = b.producer.SendTo(ctx, b.at, oncelog.Message{}) },
 	"Producer.Transact": func(ctx context.Context, b *hungBed) {
 		_ = b.idle.Transact(ctx, func(ctx context.Context, t *oncelog.Txn) error {
 			_, err := t.SendTo(ctx, b.at, oncelog.Message{})

@@ -229,7 +229,7 @@ func TestStore_DoesNotKeepForgottenProducers(t *testing.T) {
 	}
 }
 
-// A compacted topic refuses two batches without keys before the store is closed.
+// Two batches are lost with their topic before the store is closed.
 func TestStore_CloseReportsUnseenLoss(t *testing.T) {
 	ctx := t.Context()
 	for name, c := range map[string]struct {
@@ -241,11 +241,11 @@ func TestStore_CloseReportsUnseenLoss(t *testing.T) {
 		"both seen":      {waits: 2},
 		"flushed":        {flush: true},
 	} {
-		s := newStore(t, 1, oncelog.Options{})
-		succeed(t, s.CreateTopic(ctx, "keyed", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
+		s := newStore(t, 2, oncelog.Options{Manual: true}) // It flushes nothing in the background.
 		p := must(s.NewProducer(ctx, oncelog.ProducerOptions{Linger: -1}))
-		for i := range 2 {
-			ack := must(p.Send(ctx, "keyed", message("", "lost")))
+		acks := []oncelog.Ack{must(p.SendTo(ctx, partition(0), message("", "lost"))), must(p.SendTo(ctx, partition(1), message("", "lost")))}
+		succeed(t, s.DeleteTopic(ctx, "t"))
+		for i, ack := range acks {
 			for range 2 { // A second Wait does not count for another batch.
 				if i < c.waits && errorOf(ack.Wait(ctx)) == nil {
 					t.Fatal("the record was stored")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -190,35 +191,6 @@ func TestProducer_IdentityUsedByOther(t *testing.T) {
 	}
 }
 
-// TestProducer_MessageTooLarge checks that only this message is lost, and that its Ack and the
-// next Flush return the error.
-func TestProducer_MessageTooLarge(t *testing.T) {
-	s := newStore(t, 1, oncelog.Options{})
-	p := newProducer(t, s, oncelog.ProducerOptions{})
-	if _, err := p.Send(t.Context(), "t", message("", "before")); err != nil {
-		t.Fatal(err)
-	}
-	a, err := p.Send(t.Context(), "t", message("", strings.Repeat("x", 2<<20)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := p.Send(t.Context(), "t", message("", "after")); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := a.Wait(t.Context()); !errors.Is(err, batch.ErrTooLarge) {
-		t.Errorf("wait: %v", err)
-	}
-	if err := p.Flush(t.Context()); !errors.Is(err, batch.ErrTooLarge) {
-		t.Errorf("flush: %v", err)
-	}
-	if err := p.Flush(t.Context()); err != nil {
-		t.Errorf("second flush: %v", err)
-	}
-	if got := valuesOf(t, s, oncelog.ReadUncommitted); !slices.Equal(got, []string{"before", "after"}) {
-		t.Errorf("the log has %q", got)
-	}
-}
-
 // TestProducer_Misuse checks the error of each mistake, and that producer and store still work.
 func TestProducer_Misuse(t *testing.T) {
 	s := newStore(t, 1, oncelog.Options{})
@@ -289,9 +261,9 @@ func TestProducer_Misuse(t *testing.T) {
 
 	// A record that is lost in a transaction prevents its commit.
 	tx = begin()
-	if _, err = tx.Send(ctx, "t", message("", strings.Repeat("x", 2<<20))); err != nil {
-		t.Fatal(err)
-	}
+	_, err = tx.Send(ctx, "t", message("", strings.Repeat("x", 2<<20)))
+	expect("send too much", err, oncelog.ErrAbortNeeded)
+	expect("send too much", err, batch.ErrTooLarge)
 	err = tx.Commit(ctx)
 	expect("commit without all", err, oncelog.ErrAbortNeeded)
 	expect("commit without all", err, batch.ErrTooLarge)
@@ -405,10 +377,12 @@ func TestNewProducer_ReportsAbort(t *testing.T) {
 	}
 }
 
-// TestProducer_RulesOfTopic: the batches of a producer are not parsed again, unless the topic has a
-// rule that they may break.
+// TestProducer_RulesOfTopic: Send refuses a record that breaks a rule of its topic, and the records around it are stored.
 func TestProducer_RulesOfTopic(t *testing.T) {
 	s := newStore(t, 1, oncelog.Options{})
+	key := []byte("key")
+	random := make([]byte, 2000)
+	rand.NewChaCha8([32]byte{}).Read(random)
 	for name, c := range map[string]struct {
 		config  oncelog.TopicConfig
 		message oncelog.Message
@@ -419,17 +393,28 @@ func TestProducer_RulesOfTopic(t *testing.T) {
 		"past":         {config: oncelog.TopicConfig{TimestampBeforeMax: time.Hour}, message: oncelog.Message{Timestamp: time.Now().Add(-2 * time.Hour)}, want: batch.ErrInvalidTimestamp},
 		"future":       {config: oncelog.TopicConfig{TimestampAfterMax: time.Hour}, message: oncelog.Message{Timestamp: time.Now().Add(2 * time.Hour)}, want: batch.ErrInvalidTimestamp},
 		"size":         {config: oncelog.TopicConfig{BatchBytesMax: 1000}, message: oncelog.Message{Value: make([]byte, 1000)}, want: batch.ErrTooLarge},
+		"segment":      {config: oncelog.TopicConfig{SegmentBytes: 1000}, message: oncelog.Message{Value: make([]byte, 1000)}, want: oncelog.ErrBatchTooLarge},
+		"header":       {config: oncelog.TopicConfig{BatchBytesMax: 1000}, message: oncelog.Message{Headers: []batch.RecordHeader{{Key: "h", Value: random}}}, want: batch.ErrTooLarge},
+		"compressed":   {config: oncelog.TopicConfig{BatchBytesMax: 1000}, message: oncelog.Message{Value: random}, codec: batch.CodecZstd, want: batch.ErrTooLarge},
+		"compressible": {config: oncelog.TopicConfig{BatchBytesMax: 1000}, message: oncelog.Message{Value: make([]byte, 2000)}, codec: batch.CodecZstd},
 		"decompressed": {message: oncelog.Message{Value: make([]byte, batch.DefaultDecompressedMax)}, codec: batch.CodecZstd, want: batch.ErrDecompressedTooLarge},
 	} {
-		if err := s.CreateTopic(t.Context(), name, c.config); err != nil {
-			t.Fatal(err)
-		}
-		p := newProducer(t, s, oncelog.ProducerOptions{Compression: c.codec})
-		if _, err := p.Send(t.Context(), name, c.message); err != nil {
-			t.Fatal(err)
-		}
-		if err := p.Flush(t.Context()); !errors.Is(err, c.want) {
+		succeed(t, s.CreateTopic(t.Context(), name, oncelog.TopicConfig{}))
+		p := newProducer(t, s, oncelog.ProducerOptions{Compression: c.codec, Linger: time.Minute})
+		must(p.Send(t.Context(), name, oncelog.Message{Key: key}))
+		succeed(t, s.AlterTopic(t.Context(), name, c.config)) // The rule applies at once, although a batch is open.
+		if _, err := p.Send(t.Context(), name, c.message); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
+		last := must(p.Send(t.Context(), name, oncelog.Message{Key: key}))
+		succeed(t, p.Flush(t.Context()))
+		want := int64(1)
+		if c.want == nil {
+			want = 2
+		}
+		if offset := must(last.Wait(t.Context())); offset != want {
+			t.Errorf("%s: the last record has the offset %d, want %d", name, offset, want)
+		}
 	}
+	succeed(t, s.Close(t.Context())) // Send has reported every loss.
 }

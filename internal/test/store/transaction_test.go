@@ -87,8 +87,8 @@ func TestFlush_InTransaction(t *testing.T) {
 	s := newStore(t, 1, oncelog.Options{})
 	p := newProducer(t, s, oncelog.ProducerOptions{TransactionalID: "id"})
 	tx := begin(t, p)
-	if _, err := tx.Send(t.Context(), "t", message("", strings.Repeat("x", 2<<20))); err != nil {
-		t.Fatal(err)
+	if _, err := tx.Send(t.Context(), "t", message("", strings.Repeat("x", 2<<20))); !errors.Is(err, oncelog.ErrAbortNeeded) {
+		t.Errorf("send: %v", err)
 	}
 	if err := p.Flush(t.Context()); !errors.Is(err, batch.ErrTooLarge) {
 		t.Errorf("flush: %v", err)

@@ -13,8 +13,8 @@ type Generation struct {
 // Ended reports whether a truncation has begun since.
 func (g *Generation) Ended() bool { return g.next.Load() != nil }
 
-// truncated reports whether a truncation since then removed the record just below offset.
-func (g *Generation) truncated(offset int64) bool {
+// Truncated reports whether a truncation since then removed the record just below offset.
+func (g *Generation) Truncated(offset int64) bool {
 	for next := g.next.Load(); next != nil; g, next = next, next.next.Load() {
 		if g.cut < offset {
 			return true
@@ -57,4 +57,4 @@ func (f *Frontiers) EndTarget() Target {
 
 // IsTruncated reports whether a truncation has removed the last record of the target. Call it after reading a
 // frontier, because no other batch gets that offset before the generation has ended.
-func (t Target) IsTruncated() bool { return t.Generation != nil && t.Generation.truncated(t.Offset) }
+func (t Target) IsTruncated() bool { return t.Generation != nil && t.Generation.Truncated(t.Offset) }

@@ -1,0 +1,210 @@
+package oncelog
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/store/catalog"
+	"github.com/oncelog/oncelog/internal/store/hook"
+)
+
+// Ack refers to a record that was sent.
+type Ack struct {
+	sent *sent
+	nth  int32 // in its batch
+}
+
+// Partition returns the partition of the record, or the zero value if it was not sent.
+func (a Ack) Partition() TopicPartition {
+	if a.sent == nil {
+		return TopicPartition{}
+	}
+	return a.sent.accumulator.TopicPartition
+}
+
+// Wait returns the offset of the record once it is visible and has the durability level of the
+// topic or producer. If its batch was not appended yet, Wait appends it. A record of a
+// transaction becomes durable with the commit, so waiting before that costs an additional
+// flush.
+//
+// An error that is not ErrOutcomeUnknown is final: the record is not stored, and you may send it again.
+//
+// After ErrOutcomeUnknown, call Wait again, and do not send the record again. The answer comes once
+// the cause has gone: a context has ended, the disk is full, or the partition has failed and needs
+// Store.Reopen. If the whole store has stopped, only the log of the next store shows the outcome.
+// The error then also wraps ErrClosed or ErrNotLeader, or says that the store must be opened again.
+func (a Ack) Wait(ctx context.Context) (offset int64, err error) {
+	s := a.sent
+	if s == nil {
+		return -1, ErrNotSent
+	}
+	if err := s.append(ctx); err != nil {
+		return -1, err
+	}
+	if err := s.await(ctx); err != nil {
+		s.accumulator.noteWaited(ctx, s, err)
+		return -1, err
+	}
+	return s.base + int64(a.nth), nil
+}
+
+// sent is one batch of an accumulator, and the only place that knows its outcome. A batch is open while it takes
+// records. It is then appended or refused. An appended batch is stored once it is visible and durable, and is lost if
+// its log drops it before. Ack.Wait, Flush and Close all ask the batch, so they agree.
+type sent struct {
+	accumulator *accumulator
+
+	// outcome is set once, by resolve. It points to nil if the batch is stored, and otherwise to the reason.
+	outcome atomic.Pointer[error]
+
+	// The lock of the accumulator guards these fields while the batch is open. They do not change afterwards.
+	tenure     *catalog.Tenure // of the log that has taken the batch; nil if none has
+	generation hook.Generation // of that log
+	base       int64
+	count      int32
+	refusable  bool // Send returns its loss, so Flush need not
+	torn       bool // its write has failed, so only the next log can have it
+
+	// The lock of the accumulator guards these fields, which are for Store.Close.
+	seen   bool        // a call has reported the loss, or the failure that may lead to it
+	unseen *unseenLoss // that counts the batch; nil if none does
+}
+
+// isStored is the outcome of every batch that is stored.
+var isStored = new(error)
+
+// end returns the offset after an appended batch.
+func (s *sent) end() int64 { return s.base + int64(s.count) }
+
+// resolve sets the outcome unless the batch has one already. It returns the loss, or nil if the batch is stored.
+func (s *sent) resolve(outcome *error) error {
+	s.outcome.CompareAndSwap(nil, outcome)
+	return *s.outcome.Load()
+}
+
+// lose resolves the batch as lost.
+func (s *sent) lose(cause error) error {
+	l := s.accumulator
+	records := "a record"
+	if s.count > 1 {
+		records = fmt.Sprintf("%d records", s.count)
+	}
+	err := fmt.Errorf("%s to %s: %w", records, l.TopicPartition, l.producer.markIfStopped(definite(cause)))
+	return s.resolve(&err)
+}
+
+// errReopenLost is the reason for a batch that a partition did not have any more after Reopen.
+var errReopenLost = fmt.Errorf("%w: the partition had failed, and did not have the batch when it was reopened", ErrTruncated)
+
+// locate finds out without waiting what has become of a batch that is not open. If the batch is neither stored nor
+// lost yet, locate returns the tenure of the log that has it. Otherwise it returns nil, and the loss if there is one.
+//
+// It resolves only losses. With DurabilityOS, a visible batch can still be lost in Reopen, so a batch is resolved as
+// stored only when a caller gets that answer.
+func (s *sent) locate() (pendingIn *catalog.Tenure, loss error) {
+	if outcome := s.outcome.Load(); outcome != nil {
+		return nil, *outcome
+	}
+	if s.generation.Truncated(s.end()) {
+		return nil, s.lose(ErrTruncated)
+	}
+	t := s.tenure
+	ending := t.Ending()
+	for ending != nil && ending.Next != nil {
+		if ending.Kept < s.end() {
+			return nil, s.lose(errReopenLost)
+		}
+		t = ending.Next
+		ending = t.Ending()
+	}
+	switch {
+	case hook.Reached(t.Log, s.end(), s.accumulator.producer.o.Durability):
+		return nil, nil
+	case ending != nil:
+		return nil, s.lose(fmt.Errorf("%w: the topic was deleted before the batch was durable", ErrUnknownPartition))
+	}
+	return t, nil
+}
+
+// append appends the batch if it is still open. It returns an error only if the batch may still be open.
+func (s *sent) append(ctx context.Context) error {
+	if s.outcome.Load() != nil {
+		return nil
+	}
+	l := s.accumulator
+	if err := wait.Lock(ctx, &l.mu); err != nil {
+		return pendingError(err)
+	}
+	defer l.mu.Unlock()
+	if l.open != s {
+		return nil
+	}
+	if err := l.publish(ctx); l.open == s {
+		return pendingError(err)
+	}
+	return nil
+}
+
+// await waits for the outcome of a batch that is not open. It returns nil if the batch is stored, the reason if it
+// is lost, and otherwise ErrOutcomeUnknown.
+func (s *sent) await(ctx context.Context) error {
+	var awaited *catalog.Tenure
+	var failure error
+	for {
+		t, loss := s.locate()
+		switch {
+		case loss != nil:
+			return loss
+		case t == nil, t == awaited && failure == nil:
+			return s.resolve(isStored)
+		case t == awaited && errors.Is(failure, ErrTruncated):
+			return s.lose(failure)
+		case t == awaited:
+			l := s.accumulator
+			return fmt.Errorf("%s, offset %d: %w", l.TopicPartition, s.base, l.producer.markIfStopped(failure))
+		}
+		awaited = t
+		failure = s.awaitIn(ctx, t)
+	}
+}
+
+// awaitIn waits until the log of a tenure has stored the batch.
+func (s *sent) awaitIn(ctx context.Context, t *catalog.Tenure) error {
+	if s.torn && t == s.tenure {
+		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, cmp.Or(t.Log.Failed(), ErrClosed))
+	}
+	l := s.accumulator
+	err := t.Log.Await(ctx, s.end(), l.producer.o.Durability)
+	return l.producer.store.closedCause(l.TopicPartition, t.Log, err)
+}
+
+// pendingError returns the error for records that could not be appended now. They will be
+// appended as soon as possible, so sending them again would store them twice.
+func pendingError(err error) error {
+	return fmt.Errorf("%w: still on the way: %w", ErrOutcomeUnknown, err)
+}
+
+// definite returns an error that matches everything that err matches, except ErrOutcomeUnknown. A loss must not make
+// its caller ask again, even if its cause is another operation whose outcome is unknown.
+func definite(err error) error {
+	if !errors.Is(err, ErrOutcomeUnknown) {
+		return err
+	}
+	return &definiteError{err}
+}
+
+type definiteError struct{ cause error }
+
+func (e *definiteError) Error() string {
+	return "the batch cannot be committed, because of this error: " + e.cause.Error()
+}
+
+func (e *definiteError) Is(target error) bool {
+	return target != ErrOutcomeUnknown && errors.Is(e.cause, target)
+}
+
+func (e *definiteError) As(target any) bool { return errors.As(e.cause, target) }
