@@ -92,7 +92,7 @@ DATABASE_TAGS = $(TAGS) libsqlite3
 # The flag that builds with the seeded bugs, and the packages in which make test-bugs looks for them.
 BUGS = -overlay '$(CURDIR)/bin/bugs/overlay.json'
 BUG_TESTS = ./internal/cluster/raftlog ./internal/partition/wal/buffer ./internal/cluster/replica ./broker/internal/membership \
-	$(addprefix ./internal/test/,sim txnsim queuesim tiersim clustersim liveness stress kill)
+	$(addprefix ./internal/test/,sim txnsim queuesim producersim tiersim clustersim liveness stress kill)
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 .DEFAULT_GOAL := help
@@ -185,12 +185,13 @@ race: ## all tests under the race detector, and those of the write path again wi
 fuzz: ## run each fuzz target for FUZZTIME (1m)
 	@GO="$(GO)" ./scripts/fuzz.sh "$(TAGS)" "$(FUZZTIME)" $(PKG)
 
-sim: bugs ## the crash models of logs, transactions, queues, tiering, groups and clusters, with random seeds, for SIMTIME (10m) each
-	$(GO) test -count=1 -tags '$(TAGS) plant' $(BUGS) -timeout 0 -run Planted ./internal/cluster/raftlog ./internal/partition/wal/buffer ./internal/test/sim ./internal/test/txnsim ./internal/test/queuesim ./internal/test/tiersim ./broker/internal/membership
+sim: bugs ## the crash models of logs, transactions, queues, producers, tiering, groups and clusters, with random seeds, for SIMTIME (10m) each
+	$(GO) test -count=1 -tags '$(TAGS) plant' $(BUGS) -timeout 0 -run Planted ./internal/cluster/raftlog ./internal/partition/wal/buffer ./internal/test/sim ./internal/test/txnsim ./internal/test/queuesim ./internal/test/producersim ./internal/test/tiersim ./broker/internal/membership
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 ./internal/test/sim -sim.duration=$(SIMTIME) -share.bytes=$(SHARE) -overlap=$(OVERLAP) -many.cores=$(MANYCORES)
 	$(GO) test -tags $(TAGS) -count=1 -run Histories ./internal/cluster/replica -seed=$$(date +%s) -seeds=1000
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/txnsim -txnsim.duration=$(SIMTIME) -share.bytes=$(SHARE) -overlap=$(OVERLAP) -many.cores=$(MANYCORES)
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/queuesim -queuesim.duration=$(SIMTIME) -share.bytes=$(SHARE) -overlap=$(OVERLAP) -many.cores=$(MANYCORES)
+	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/producersim -producersim.duration=$(SIMTIME)
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/tiersim -tiersim.duration=$(SIMTIME)
 	$(GO) test -count=1 -tags '$(TAGS) plant' $(BUGS) -timeout 0 -v -run Planted ./internal/test/clustersim -clustersim.allbugs
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/clustersim -clustersim.duration=$(SIMTIME) -clustersim.stories=20 -overlap=$(OVERLAP)

@@ -1,0 +1,17 @@
+// Package producersim tests that the answers of a shared Producer are true. In random histories, several goroutines
+// call Send, SendAndWait, Flush, Close and Ack.Wait, and repeat the calls that fail. Meanwhile writes and syncs fail,
+// the disk fills, contexts end, partitions are reopened, and topics are altered, deleted and created again.
+//
+// The store has no goroutines of its own, and the senders take turns, so a seed reproduces a history. The model is
+// the list of records that were sent, and what the log shows before a deletion and after a final power loss:
+//
+//   - If Flush or Close returns nil, the log has all records of the calling goroutine. The exceptions are those that
+//     it sent before a loss or failure was reported to it, if it has sent again since.
+//   - If Ack.Wait returns an offset, the record is there. If it returns a final error, the record is not in the log.
+//     A final answer never changes.
+//   - Send refuses a record that breaks a rule of its topic, and no other call fails because of it.
+//   - No record is stored twice, and those of one goroutine keep their order.
+//   - Once the store works again, every answer is final, and Flush succeeds after each goroutine has sent again.
+//
+// Calls do not overlap here. The tests of package store and the stress test cover that.
+package producersim

@@ -1,0 +1,18 @@
+//go:build plant
+
+package producersim
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"github.com/oncelog/oncelog/internal/test/plant"
+	"github.com/oncelog/oncelog/internal/test/rig"
+)
+
+// TestPlanted checks that the model finds each seeded bug, and that the same history passes without it.
+func TestPlanted(t *testing.T) {
+	runner.FindBugs(t, plant.ProducerAnswers, func(*testing.T, plant.Bug) rig.Search {
+		return rig.Search{Histories: 20_000, Seed: rand.New(rand.NewPCG(3, 5)).Uint64}
+	})
+}

@@ -1,0 +1,184 @@
+package producersim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
+)
+
+// sender is a goroutine that uses the producer.
+type sender struct {
+	number int
+	calls  chan func()
+
+	reliesOn []*record // the records for which its next Flush answers
+	told     bool      // a Flush has reported a loss or a failed partition since its last record
+}
+
+func startSender(number int) *sender {
+	s := &sender{number: number, calls: make(chan func())}
+	go func() { // ends with stop
+		for call := range s.calls {
+			call()
+		}
+	}()
+	return s
+}
+
+func (s *sender) stop() { close(s.calls) }
+
+// do makes a call on the sender's goroutine, and waits for it.
+func (s *sender) do(call func()) {
+	done := make(chan struct{})
+	s.calls <- func() {
+		defer close(done)
+		call()
+	}
+	<-done
+}
+
+// act lets a sender make a random call.
+func (h *history) act(s *sender) {
+	switch choice := h.rng.IntN(20); {
+	case choice < 10:
+		h.send(s, pick(h, topicNames...), pick(h, 0, 0, 0, 100, 1000, batchMax))
+	case choice < 12:
+		h.sendAndWait(s)
+	case choice < 17:
+		h.flush(s, "Flush", h.producer.Flush)
+	case len(h.records) > 0:
+		r := pick(h, h.records...)
+		for calls := 0; calls < 3 && !h.wait(h.context(), s, r); {
+			calls++
+		}
+	}
+}
+
+// context returns the context for a call, which has sometimes ended.
+func (h *history) context() context.Context {
+	if h.calm || h.rng.IntN(8) > 0 {
+		return context.Background()
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}
+
+// newRecord returns a record with a unique value, which is also its key.
+func (h *history) newRecord(s *sender, name string, padding int) (*record, oncelog.Message) {
+	r := &record{value: fmt.Sprintf("%d-%d", s.number, len(h.records)), sender: s, topic: name, offset: -1}
+	h.records = append(h.records, r)
+	return r, oncelog.Message{Key: []byte(r.value), Value: []byte(strings.Repeat("x", padding))}
+}
+
+// noteSent adds a record that Send has taken to those on which its sender relies.
+func (s *sender) noteSent(r *record) {
+	if s.told {
+		s.reliesOn = nil
+		s.told = false
+	}
+	s.reliesOn = append(s.reliesOn, r)
+}
+
+func (h *history) send(s *sender, name string, padding int) (err error) {
+	r, m := h.newRecord(s, name, padding)
+	s.do(func() { r.ack, err = h.producer.Send(context.Background(), name, m) })
+	h.tracef("sender %d sends %s with %d bytes to %s: %v", s.number, r.value, padding, name, err)
+	t := h.topics[name]
+	bad := t == nil || padding >= t.batchMax
+	switch {
+	case bad && err == nil:
+		h.fail("Send has taken %s, which its topic refuses", r.value)
+	case !bad && err != nil && h.calm:
+		h.fail("Send has refused %s without a reason: %v", r.value, err)
+	case err == nil:
+		s.noteSent(r)
+	default:
+		r.lost = true
+	}
+	return err
+}
+
+func (h *history) sendAndWait(s *sender) {
+	name := pick(h, topicNames...)
+	var records []*record
+	var messages []oncelog.Message
+	for range 1 + h.rng.IntN(3) {
+		r, m := h.newRecord(s, name, pick(h, 0, 0, 0, 0, 1000))
+		records = append(records, r)
+		messages = append(messages, m)
+	}
+	var acks []oncelog.Ack
+	var err error
+	s.do(func() { acks, err = h.producer.SendAndWait(context.Background(), name, messages...) })
+	h.tracef("sender %d sends %d records from %s on to %s, and waits: %v", s.number, len(records), records[0].value, name, err)
+	if err != nil && h.calm {
+		h.fail("SendAndWait has failed without a reason: %v", err)
+	}
+	for i, r := range records {
+		r.ack = acks[i]
+		r.stored = err == nil
+		r.lost = r.ack == oncelog.Ack{}
+		if !r.lost {
+			s.noteSent(r)
+		}
+	}
+}
+
+// reasons are the errors with which Flush reports a loss or a failed partition.
+var reasons = []error{oncelog.ErrLatched, oncelog.ErrTruncated, oncelog.ErrUnknownPartition, batch.ErrTooLarge}
+
+// flush calls Flush or Close, and again after an error. It returns the last error.
+func (h *history) flush(s *sender, what string, call func(context.Context) error) (err error) {
+	for range 1 + h.rng.IntN(3) {
+		ctx := h.context()
+		s.do(func() { err = call(ctx) })
+		h.tracef("sender %d calls %s: %v", s.number, what, err)
+		if h.noteFlush(s, err); err == nil {
+			break
+		}
+	}
+	return err
+}
+
+// noteFlush gives an answer of Flush or Close to the model.
+func (h *history) noteFlush(s *sender, err error) {
+	switch {
+	case err == nil:
+		for _, r := range s.reliesOn {
+			r.stored = true
+		}
+	case h.calm:
+		h.fail("sender %d has got an error without a reason: %v", s.number, err)
+	case slices.ContainsFunc(reasons, func(reason error) bool { return errors.Is(err, reason) }):
+		s.told = true
+	}
+}
+
+// wait calls Ack.Wait, and reports whether the answer is final.
+func (h *history) wait(ctx context.Context, s *sender, r *record) bool {
+	var offset int64
+	var err error
+	s.do(func() { offset, err = r.ack.Wait(ctx) })
+	h.tracef("sender %d waits for %s: offset %d, %v", s.number, r.value, offset, err)
+	if errors.Is(err, oncelog.ErrOutcomeUnknown) {
+		h.counts.Unknown++
+		if r.answered {
+			h.fail("the outcome of %s is unknown after a final answer", r.value)
+		}
+		return false
+	}
+	if r.answered && offset != r.offset {
+		h.fail("the answer for %s has changed from offset %d to %d", r.value, r.offset, offset)
+	}
+	r.answered = true
+	r.offset = offset
+	r.stored = r.stored || err == nil
+	r.lost = r.lost || err != nil
+	return true
+}
