@@ -36,7 +36,7 @@ func TestEvent_String(t *testing.T) {
 	if EventTransactionCut != 11 || EventPartitionRefused != 64 || EventOffsetReset != 73 || EventStalled != 75 {
 		t.Error("the numbers of kinds have changed")
 	}
-	if kinds != 37 {
-		t.Errorf("%d kinds have names, want 37", kinds)
+	if kinds != 38 {
+		t.Errorf("%d kinds have names, want 38", kinds)
 	}
 }

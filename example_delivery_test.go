@@ -47,7 +47,7 @@ func Example_exactlyOnce() {
 
 	producer := must(store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "billing"})) // fences the previous instance, and ends its transaction
 	defer producer.Close(ctx)
-	orders := must(store.NewReader(oncelog.ReaderOptions{Topic: "orders", Group: "billing", Isolation: oncelog.ReadCommitted}))
+	orders := must(store.NewReader(oncelog.ReaderOptions{Topic: "orders", FollowNewPartitions: true, Group: "billing", Isolation: oncelog.ReadCommitted}))
 	defer orders.Close()
 	for {
 		n := 0

@@ -12,8 +12,19 @@ import (
 
 // ReaderOptions of NewReader. Either Topic or Partitions must be set.
 type ReaderOptions struct {
-	Topic      string           // read all current partitions of this topic
+	Topic      string           // read all partitions of this topic
 	Partitions []TopicPartition // or read these
+	// FollowNewPartitions makes a reader of a Topic also read the partitions that are added later,
+	// from their first record or the committed offset of Group. If the topic is created again, the
+	// reader continues with the partitions of the new one. Position and Offsets have a new partition
+	// after the next read.
+	//
+	// Partitions that were added while no reader of Group was running begin at their first record
+	// too. These are the ones after the last partition in which the group has a committed offset.
+	//
+	// Without this option, the reader keeps the partitions that it had when it was created. If the
+	// topic gets more, it reports EventPartitionsUnread.
+	FollowNewPartitions bool
 	// Isolation is ReadUncommitted by default, as in Kafka's clients. ReadCommitted shows a
 	// transaction completely or not at all.
 	Isolation Isolation
@@ -39,6 +50,8 @@ func (o *ReaderOptions) validate() error {
 	switch {
 	case (o.Topic == "") == (len(o.Partitions) == 0):
 		return fmt.Errorf("%w: a reader needs a Topic or Partitions, and not both", ErrInvalidOptions)
+	case o.FollowNewPartitions && o.Topic == "":
+		return fmt.Errorf("%w: FollowNewPartitions needs a Topic instead of Partitions", ErrInvalidOptions)
 	case o.Reset > ResetNone:
 		return fmt.Errorf("%w: Reset is %d, want ResetEarliest, ResetLatest or ResetNone", ErrInvalidOptions, o.Reset)
 	}
@@ -80,6 +93,9 @@ type Reader struct {
 	drops   int       // how often results were dropped
 	unpacks int64     // the highest source.unpacked
 	loans   loans
+
+	layoutChanged <-chan struct{} // of the store's partitions when followTopic last looked; nil until then
+	unread        atomic.Int32    // partitions of the topic that EventPartitionsUnread has named
 
 	guard   readerGuard
 	closed  atomic.Bool     // Close was called
@@ -131,14 +147,18 @@ func (s *Store) NewReader(o ReaderOptions) (*Reader, error) {
 		if r.find(tp) != nil {
 			return nil, fmt.Errorf("%w: %s is given twice: its records would be, too", ErrInvalidOptions, tp)
 		}
-		s := &source{TopicPartition: tp, index: len(r.sources), view: consumerview.View{Isolation: o.Isolation}}
-		s.view.Keep = func() *batch.Records { return r.keepUnpacked(s) }
-		r.sources, r.byName[tp] = append(r.sources, s), s
+		s := r.newSource(tp)
+		r.addSource(s)
 		if err := r.seek(tp, o.Start); err != nil {
 			return nil, err
 		}
 		if s.start = o.Start; o.Start.kind != startEarliest {
 			s.start = AtOffset(s.view.Position)
+		}
+	}
+	if o.Group != "" && o.FollowNewPartitions && o.Start != Earliest() {
+		if err := r.startLaterPartitionsAtFirst(context.Background(), partitions); err != nil {
+			return nil, err
 		}
 	}
 	if o.Group != "" {
@@ -154,14 +174,18 @@ func (s *Store) NewReader(o ReaderOptions) (*Reader, error) {
 // join keeps the offsets of the group from expiring while the reader is open, even if there is
 // nothing new to commit. −1 ends that.
 func (r *Reader) join(more int) {
+	if r.options.Topic != "" { // Its sources may be changing on another goroutine.
+		r.store.groups.count(r.options.Group, r.options.Topic, more)
+		return
+	}
 	for _, s := range r.sources {
 		r.store.groups.count(r.options.Group, s.Topic, more)
 	}
 }
 
 // Close releases the memory of the reader. It does not change a record that the body of a loop or the
-// caller of Next is using. The committed offsets of the group may expire from now on. Reads and seeks
-// return ErrClosed afterwards, and so does a read that is waiting on another goroutine. A second Close
+// caller of Next is using. With Options.OffsetsRetention, the offsets of its group can expire from now on. Reads
+// and seeks return ErrClosed afterwards, and so does a read that is waiting on another goroutine. A second Close
 // does nothing.
 func (r *Reader) Close() {
 	if !r.closed.Swap(true) {

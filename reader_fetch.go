@@ -33,6 +33,9 @@ func (r *Reader) fetchResults(ctx context.Context, mode readMode) (results []Fet
 		return nil, false, errReaderClosed
 	}
 	r.drop()
+	if err := r.followTopic(ctx); err != nil {
+		return nil, false, err
+	}
 	o := FetchOptions{Isolation: r.options.Isolation, BytesMax: r.options.BytesMax, Results: r.results}
 	switch {
 	case mode == readInPlace:

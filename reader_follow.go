@@ -67,9 +67,13 @@ func (r *Reader) awaitAppends(ctx context.Context, o FetchOptions) ([]FetchResul
 		if err == nil {
 			err = r.reopen(ctx)
 		}
+		if err == nil {
+			err = r.followTopic(ctx)
+		}
 		if err != nil {
 			return nil, err
 		}
+		r.askAll()
 		o.Results = results
 	}
 }
@@ -104,7 +108,11 @@ func (r *Reader) files() follow.Files {
 	if fsys == nil {
 		fsys = vfs.Machine()
 	}
-	return follow.Files{FS: fsys, Dirs: []string{r.store.catalog.Dir()}, Wants: func(tp topic.Partition) bool { return r.find(tp) != nil }}
+	wants := func(tp topic.Partition) bool { return r.find(tp) != nil }
+	if name := r.options.Topic; name != "" { // It may have new partitions.
+		wants = func(tp topic.Partition) bool { return tp.Topic == name }
+	}
+	return follow.Files{FS: fsys, Dirs: []string{r.store.catalog.Dir()}, Wants: wants}
 }
 
 // reopen opens the directory again and replaces the view of the reader. It loads only the

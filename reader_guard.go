@@ -80,6 +80,7 @@ type readerLoop struct {
 	loan
 	running  atomic.Bool // it is atomic because a loop can end without the guard
 	hasGuard bool        // false while the body runs; it changes only under the guard
+	ends     loopEnds
 }
 
 // beginLoop takes the guard for a new loop. Call endLoop unless it returns an error.
@@ -89,6 +90,7 @@ func (r *Reader) beginLoop() (*readerLoop, error) {
 	}
 	l := r.loans.unusedLoop()
 	l.hasGuard = true
+	l.ends = l.ends[:0]
 	l.running.Store(true)
 	return l, nil
 }

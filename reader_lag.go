@@ -1,6 +1,7 @@
 package oncelog
 
 import (
+	"context"
 	"fmt"
 	"math"
 
@@ -11,7 +12,7 @@ import (
 // now. Control records and records of aborted transactions do not count.
 func (r *Reader) CaughtUp() (bool, error) {
 	n, err := r.behind(1)
-	return n == 0, err
+	return n == 0 && err == nil, err
 }
 
 // Lag returns how many records that the isolation level shows now have not been returned, over
@@ -23,7 +24,11 @@ func (r *Reader) Lag() (int64, error) { return r.behind(math.MaxInt64) }
 // change the state of the reader.
 func (r *Reader) behind(most int64) (n int64, err error) {
 	view := r.unguardedView()
-	for _, s := range r.sources {
+	sources, err := r.presentSources(context.Background(), view)
+	if err != nil {
+		return 0, err
+	}
+	for _, s := range sources {
 		at := s.view.Position
 		if _, err := view.checkPosition(s); err != nil && at != 0 {
 			if at, err = r.locateReset(view, s, err); err != nil {

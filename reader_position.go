@@ -121,7 +121,9 @@ func (r *Reader) Positions() map[TopicPartition]int64 {
 	})
 }
 
-// Seek moves to an offset. The next read returns an error if it is out of range.
+// Seek moves to an offset, which only the next read checks. If it is out of range, that read returns an
+// *OffsetError, or continues where ReaderOptions.Reset says and reports EventOffsetReset. With a Group, the
+// default is to continue at the first record, so set ResetNone to get the error.
 func (r *Reader) Seek(tp TopicPartition, offset int64) error {
 	return r.SeekTo(tp, AtOffset(offset))
 }
@@ -134,6 +136,11 @@ func (r *Reader) SeekTo(tp TopicPartition, to Start) error {
 		return err
 	}
 	defer r.leave()
+	if r.find(tp) == nil {
+		if err := r.followTopic(context.Background()); err != nil {
+			return err
+		}
+	}
 	return r.seek(tp, to)
 }
 

@@ -72,8 +72,8 @@ func (r *Reader) advance(ctx context.Context, l *loan) error {
 	}
 }
 
-// Records iterates over the records that exist now: up to the end of each partition at the time
-// when it is reached. An error ends the iteration.
+// Records iterates over the records that exist when the loop begins. It may also return some that are
+// appended meanwhile, but it ends even if appends never do. An error ends the iteration.
 //
 // Each record, with its key, value and headers, is valid only until the next one is read, because the
 // reader uses its memory again. Use Record.Clone or Poll to keep records. Scan is faster.
@@ -121,8 +121,14 @@ func (r *Reader) yieldRecords(ctx context.Context, mode readMode, yield func(*Re
 			return err
 		}
 		if !found {
+			if l.ends.areReached() {
+				return nil
+			}
 			if any, err := r.fetch(ctx, mode); err != nil || !any {
 				return err
+			}
+			if mode != readWaiting {
+				l.ends.note(r, r.results)
 			}
 			continue
 		}

@@ -31,9 +31,10 @@ func (r *Reader) Scan(ctx context.Context, each func(*Record) error) error {
 	for {
 		results, any, err := r.fetchResults(ctx, readInPlace)
 		if err == nil {
+			l.ends.note(r, results)
 			err = r.scanResults(ctx, l, results, each)
 		}
-		if err != errMoved && (err != nil || !any) {
+		if err != errMoved && (err != nil || !any || l.ends.areReached()) {
 			return err
 		}
 	}

@@ -97,6 +97,10 @@ func (r *Reader) fetchChanged(ctx context.Context, o FetchOptions) ([]FetchResul
 		case index := <-r.watches.changed:
 			r.markChanged(index)
 		case <-pending:
+		case <-r.layoutChanged:
+			if err := r.followTopic(ctx); err != nil {
+				return nil, err
+			}
 		case <-r.closing.Done():
 			return nil, errReaderClosed
 		case <-ctx.Done():

@@ -52,6 +52,7 @@ const (
 	EventTierUnused                              // the bucket has Count segments that no partition serves and that are not deleted; the first is File
 	EventRecordsGivenUp                          // share group Group has given up Count records of the topic, the last at offset To; at most once a minute
 	EventRecordsMissed                           // Count offsets of the topic were deleted before share group Group had finished them, the last at To; at most once a minute
+	EventPartitionsUnread                        // a reader does not read Count new partitions of its topic, with the indexes From to To; see ReaderOptions.FollowNewPartitions
 )
 
 var eventNames = [...]string{
@@ -62,6 +63,7 @@ var eventNames = [...]string{
 	"compaction begins", "compacted", "compaction failed",
 	"segment uploaded", "local segments released", "tiering failed", "tiering recovered", "new history in the bucket", "remote segments dropped",
 	"dead letters lost", "remote segments missing", "remote segments unused", "records given up", "records missed",
+	"partitions unread",
 }
 
 // String returns the kind in a few words.
@@ -168,6 +170,12 @@ func (e *Event) whatOfStore() string {
 		return fmt.Sprintf("%d partitions have replicas on other brokers, which do not get what is appended here", e.Count)
 	case EventOffsetReset:
 		return fmt.Sprintf("a reader wanted offset %d, which does not exist, and continued at %d", e.From, e.To)
+	case EventPartitionsUnread:
+		unread := fmt.Sprintf("partitions %d to %d", e.From, e.To)
+		if e.Count == 1 {
+			unread = fmt.Sprintf("partition %d", e.From)
+		}
+		return fmt.Sprintf("a reader of topic %q does not read its new %s; set ReaderOptions.FollowNewPartitions, or create a new reader", e.Partition.Topic, unread)
 	case EventCompactionBegins:
 		return fmt.Sprintf("topic %s is compacted from now on: records whose key has a newer one will be removed", e.File)
 	case EventCompacted:
