@@ -8,7 +8,6 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/store/hook"
-	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -17,14 +16,11 @@ func init() {
 		return store.(*Store).catalog.Partition(tp)
 	}
 	hook.StoreFS = func(store any) FS {
-		o := &store.(*Store).options
-		if o.ReadOnly {
+		s := store.(*Store)
+		if s.options.ReadOnly {
 			return nil
 		}
-		if o.FS == nil {
-			return vfs.Machine()
-		}
-		return o.FS
+		return s.catalog.FS()
 	}
 	hook.CheckTopic = func(store any, name string, config any) error {
 		s, c := store.(*Store), catalog.TopicConfig(config.(TopicConfig))

@@ -1,30 +1,17 @@
 package vfs
 
 import (
-	"errors"
 	"io"
 	"io/fs"
-	"path/filepath"
 	"sync/atomic"
 )
 
-// Anchor is a file system for the holder of a locked directory. Once the path of that directory leads somewhere
-// else, it refuses to open or change any file. Someone may have moved or removed the directory and started another
-// writer at its path, whose files have the same names.
-//
-// A call that has passed the check just before the move is not stopped.
+// Anchor is a file system for the holder of a locked data directory. Once its Tenure has ended, it refuses to open or
+// change any file. A call that has passed the check just before that is not stopped.
 type Anchor struct {
 	Wrapper
-	held atomic.Pointer[heldDir] // nil: nothing is checked
+	tenure atomic.Pointer[Tenure]
 }
-
-// heldDir is a directory and its lock file. No other file can get their identities while the lock is held.
-type heldDir struct {
-	path, lockPath string
-	self, lock     Identity
-}
-
-var errMoved = errors.New("the directory was moved, removed or taken over while it was open: close it, and open it where it is now")
 
 // NewAnchor returns an Anchor that checks nothing before Hold.
 func NewAnchor(fsys FS) *Anchor { return &Anchor{Wrapper: Wrapper{fsys}} }
@@ -32,43 +19,14 @@ func NewAnchor(fsys FS) *Anchor { return &Anchor{Wrapper: Wrapper{fsys}} }
 // Hold begins the checks for the directory of a lock file that the caller has locked. It does nothing if that is
 // not a file of the machine.
 func (a *Anchor) Hold(lockPath string) error {
-	lock, err := a.FS.Stat(lockPath)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil // The file system keeps its locks elsewhere.
-	}
-	if err != nil {
-		return err
-	}
-	if _, onMachine := machineID(lock); !onMachine {
-		return nil
-	}
-	path := filepath.Dir(lockPath)
-	dir, err := a.FS.Stat(path)
-	if err != nil {
-		return err
-	}
-	a.held.Store(&heldDir{path: path, lockPath: lockPath, self: IdentityOf(dir), lock: IdentityOf(lock)})
-	return nil
-}
-
-// check returns an error if the directory is no longer at its path, or if another writer has locked it. That
-// error does not wrap fs.ErrNotExist, which callers take for a file that needs no removal.
-func (a *Anchor) check() error {
-	d := a.held.Load()
-	if d == nil {
-		return nil
-	}
-	want := d.lock
-	info, err := a.FS.Stat(d.lockPath)
-	if errors.Is(err, fs.ErrNotExist) { // The removal of the lock file alone does no harm.
-		want = d.self
-		info, err = a.FS.Stat(d.path)
-	}
-	if errors.Is(err, fs.ErrNotExist) || err == nil && IdentityOf(info) != want {
-		return &fs.PathError{Op: "use", Path: d.path, Err: errMoved}
+	t, err := BeginTenure(a.FS, lockPath)
+	if t != nil && t.isOnMachine {
+		a.tenure.Store(t)
 	}
 	return err
 }
+
+func (a *Anchor) check() error { return a.tenure.Load().check(true) }
 
 // checked calls do unless check fails.
 func (a *Anchor) checked(do func() error) error {

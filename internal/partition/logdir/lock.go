@@ -2,7 +2,6 @@ package logdir
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"path/filepath"
@@ -17,12 +16,10 @@ const LockName = "oncelog.lock"
 
 // Lock is the lock on the directory of a log.
 type Lock struct {
-	fs   vfs.FS
-	path string
-	held io.Closer
-
-	isNamed  bool         // The file system keeps the lock in a file.
-	identity vfs.Identity // of that file
+	fs     vfs.FS
+	path   string
+	held   io.Closer
+	tenure *vfs.Tenure
 }
 
 // TakeLock locks the directory of a log. It never waits. An error that wraps vfs.ErrLocked names the
@@ -33,29 +30,20 @@ func TakeLock(fsys vfs.FS, dir string) (*Lock, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &Lock{fs: fsys, path: path, held: held}
-	info, err := fsys.Stat(path)
-	switch {
-	case err == nil:
-		l.isNamed = true
-		l.identity = vfs.IdentityOf(info)
-	case !errors.Is(err, fs.ErrNotExist):
+	tenure, err := vfs.BeginTenure(fsys, path)
+	if err != nil {
 		return nil, errors.Join(err, held.Close())
 	}
-	return l, nil
+	return &Lock{fs: fsys, path: path, held: held, tenure: tenure}, nil
 }
 
 // Check returns an error if the path of the directory no longer leads to the locked file. Another log may be at
 // that path then, and a writer that goes on would change its files. A nil Lock has nothing to check.
 func (l *Lock) Check() error {
-	if l == nil || !l.isNamed {
+	if l == nil {
 		return nil
 	}
-	info, err := l.fs.Stat(l.path)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && vfs.IdentityOf(info) != l.identity {
-		return fmt.Errorf("%s or its directory was moved or removed while the log was open", l.path)
-	}
-	return err
+	return l.tenure.Check()
 }
 
 // Release unlocks the directory. It removes the file first, so that it cannot remove that of the next writer.
