@@ -137,13 +137,16 @@ func (a *advance) affordable(n int64) int64 {
 
 // extend allocates room for need bytes in a segment, and a step in advance.
 func (a *advance) extend(s *segment.Segment, need int64) error {
+	if a.log.isReserveExposed() {
+		return s.ExtendExactly(need)
+	}
 	step := a.step(s)
 	if step <= segment.ClaimBytes {
 		return s.Extend(need)
 	}
 	a.set.begin(a)
 	defer a.set.done(a)
-	return s.ExtendBy(need, a.affordable(step))
+	return s.ExtendBy(need, max(a.affordable(step), segment.ClaimBytes))
 }
 
 // extendAhead extends the active segment before appends need that. If the segment has all its space, extendAhead

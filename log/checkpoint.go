@@ -85,7 +85,7 @@ func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 	// this checkpoint.
 	limit := l.flushLimit().Next
 	end := min(reached, limit)
-	if err := l.repairIndexes(); err != nil {
+	if _, err := l.repairIndexes(); err != nil {
 		return Points{}, l.unwritten("write the indexes of", err)
 	}
 	// Until a truncation is durable, the journal reaches beyond the log end. Those records must be synced too,
@@ -123,7 +123,7 @@ func (l *Log) checkpointFiles(last *segment.Segment, snapshot bool) error {
 	if err != nil {
 		return l.unwritten("write the indexes of", err)
 	}
-	if err := l.epochs.Write(l.o.FS, l.o.Dir); err != nil {
+	if _, err := l.writeEpochs(); err != nil {
 		return l.unwritten("write the leader epochs of", err)
 	}
 	if wrote {
@@ -132,7 +132,9 @@ func (l *Log) checkpointFiles(last *segment.Segment, snapshot bool) error {
 			return l.unwritten("sync the directory of", err)
 		}
 	}
-	if snapshot {
+	if snapshot && !wrote && last.Unsealed() { // Recovery believes the indexes up to a snapshot.
+		l.heldSnapshot = heldSnapshot{}
+	} else if snapshot {
 		if err := l.storeHeldSnapshot(); err != nil {
 			return l.unwritten("write a producer snapshot of", err)
 		}
@@ -174,17 +176,13 @@ func (l *Log) checkpointIndexes(s *segment.Segment, whole bool) (wrote bool, err
 	}
 	size := s.Size()
 	if lag := size - l.indexed[s.Base]; !whole && l.journal() != nil && lag >= 0 && lag < indexLagMax {
-		return s.FlushTxnIndex()
+		_, err = l.writeIndexes(s, func() (err error) {
+			wrote, err = s.FlushTxnIndex()
+			return err
+		})
+		return wrote, err
 	}
-	// After a partial failure the offset index could have entries whose times are missing.
-	// So the next checkpoint writes the rest before the recovery point covers it.
-	clear(l.indexed)
-	l.indexed[s.Base] = -indexLagMax
-	if err := s.FlushIndexes(); err != nil {
-		return false, err
-	}
-	l.indexed[s.Base] = size
-	return true, nil
+	return l.writeAllIndexes(s)
 }
 
 // unwritten returns the error for a failed write of data that only saves work later. On a
@@ -238,13 +236,7 @@ func (l *Log) shut(ctx context.Context) (Points, error) {
 	}
 	l.advance.end()
 	if err == nil && l.life.is(stageOpened) {
-		err = l.closeCleanly()
-		if err == nil {
-			err = l.alone.recordClose(l.points())
-		}
-		if err == nil {
-			l.saveIdleTimesAtClose()
-		}
+		err = l.closeAndRecord()
 	}
 	l.leaveJournal()
 	l.flushMu.Lock()
@@ -255,7 +247,26 @@ func (l *Log) shut(ctx context.Context) (Points, error) {
 	l.appendMu.CloseLocked()
 	l.appendMu.Unlock()
 	l.front.WakeAll()
-	return l.points(), l.closeFiles(err)
+	if closeErr := l.closeFiles(nil); closeErr != nil {
+		err = errors.Join(err, closeErr)
+	}
+	return l.points(), err
+}
+
+// closeAndRecord closes the files cleanly, and stores the points of a log that keeps them itself.
+func (l *Log) closeAndRecord() error {
+	err := l.closeCleanly()
+	isDurable := l.syncedOffset.Load() >= l.front.LogEnd() && !l.postponed.isOwed()
+	if l.alone.points != nil && isDurable && errors.Is(err, ErrNoSpace) && isTemporary(err) {
+		return l.alone.recordClose(l.points(), false) // The next recovery does the rest.
+	}
+	if err == nil {
+		err = l.alone.recordClose(l.points(), true)
+	}
+	if err == nil {
+		l.saveIdleTimesAtClose()
+	}
+	return err
 }
 
 // refuseAppends makes new appends fail with ErrClosed. If ctx ends before all earlier
@@ -283,8 +294,8 @@ func (l *Log) stopAppends(ctx context.Context) error {
 	return nil
 }
 
-// closeCleanly writes everything that the next Load needs to begin at the log end. An untouched
-// log has it already.
+// closeCleanly makes all batches durable, and writes what the next Load needs to begin at the log end as far as
+// there is space. An untouched log has it already.
 func (l *Log) closeCleanly() error {
 	if err := l.life.latched(); err != nil {
 		return err
@@ -301,19 +312,10 @@ func (l *Log) closeCleanly() error {
 	if err := segment.RemovePrepared(l.env); err != nil { // first, because it may free the space that the rest needs
 		return err
 	}
-	if err := l.sealAll(); err != nil {
-		return err
-	}
-	if err := l.catchUp(context.Background()); err != nil {
-		return err
-	}
-	if err := l.flush(); err != nil {
+	if err := l.o.Workers.withReserve(l.writeBatches); err != nil {
 		return err
 	}
 	if err := l.removal.finish(); err != nil {
-		return err
-	}
-	if err := l.repairIndexes(); err != nil {
 		return err
 	}
 	end := l.front.LogEnd()
@@ -323,29 +325,61 @@ func (l *Log) closeCleanly() error {
 	if err := l.active.Trim(); err != nil {
 		return l.unwritten("trim", err)
 	}
-	if err := l.active.FlushIndexes(); err != nil {
-		return err
-	}
-	// As in Kafka, a log that never had a record gets no snapshot.
-	l.appendMu.Lock() // callers may read producers or metrics meanwhile
-	var snapshot []byte
-	if end > 0 || l.table.Len() > 0 {
-		snapshot = l.table.AppendSnapshot(nil)
-	}
-	l.appendMu.Unlock()
-	if snapshot != nil {
-		if err := l.storeSnapshot(snapshot, end); err != nil {
-			return err
-		}
-	}
-	if err := l.epochs.Write(l.o.FS, l.o.Dir); err != nil {
+	wroteAll, err := l.writeClosingFiles(end)
+	if err != nil {
 		return err
 	}
 	if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
 		return err
 	}
 	l.recoveryPoint = end
+	if !wroteAll {
+		return errFilesLeftOut
+	}
 	return nil
+}
+
+// writeBatches makes all batches of a closing log durable in their segments.
+func (l *Log) writeBatches() error {
+	if err := l.sealAll(); err != nil {
+		return err
+	}
+	if err := l.catchUp(context.Background()); err != nil {
+		return err
+	}
+	return l.flush()
+}
+
+// writeClosingFiles writes the derived files of a closing log, and reports whether there was space for all of them.
+func (l *Log) writeClosingFiles(end int64) (wroteAll bool, err error) {
+	hasEpochs, err := l.writeEpochs() // It comes first, because only it may not be able to wait.
+	if err != nil {
+		return false, err
+	}
+	repaired, err := l.repairIndexes()
+	if err != nil {
+		return false, err
+	}
+	wroteAll, err = l.writeAllIndexes(l.active)
+	if wroteAll { // Recovery believes the indexes up to a snapshot.
+		wroteAll, err = l.writeDerived(func() error { return l.storeClosingSnapshot(end) })
+	}
+	return repaired && wroteAll && hasEpochs, err
+}
+
+// storeClosingSnapshot writes the producer state at the log end. As in Kafka, a log that never had a record gets no
+// snapshot.
+func (l *Log) storeClosingSnapshot(end int64) error {
+	l.appendMu.Lock() // callers may read producers or metrics meanwhile
+	var snapshot []byte
+	if end > 0 || l.table.Len() > 0 {
+		snapshot = l.table.AppendSnapshot(nil)
+	}
+	l.appendMu.Unlock()
+	if snapshot == nil {
+		return nil
+	}
+	return l.storeSnapshot(snapshot, end)
 }
 
 // leaveJournal removes the log from the journal and drops its queued appends.

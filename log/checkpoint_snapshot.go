@@ -65,10 +65,16 @@ func (h *heldSnapshot) isReady(synced int64) bool {
 func (l *Log) storeHeldSnapshot() error {
 	held := l.heldSnapshot
 	l.heldSnapshot = heldSnapshot{}
-	if err := l.storeSnapshot(held.file, held.offset); !isShortage(err) {
-		return err
+	return l.storeOptionalSnapshot(held.file, held.offset)
+}
+
+// storeOptionalSnapshot writes a snapshot that only shortens recovery, unless space or descriptors are short.
+func (l *Log) storeOptionalSnapshot(file []byte, offset int64) error {
+	_, err := l.writeDerived(func() error { return l.storeSnapshot(file, offset) })
+	if isShortage(err) {
+		return nil
 	}
-	return nil
+	return err
 }
 
 // snapshotPiece is how many producers are copied at once with the append lock held.

@@ -31,6 +31,11 @@ type loader struct {
 	events   []Event     // reported when the log is open
 
 	badIdleTimes bool // Recover removes their file
+	isShed       bool // the last segment has lost its index files since Load
+
+	isCut  bool     // cutFiles has run
+	cutErr error    // its result
+	result Recovery // so far
 
 	pace       pace
 	idle       bool // see checkIdle

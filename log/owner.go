@@ -16,6 +16,9 @@ var ErrOwned = errors.New("log: the log belongs to a store: use the methods of t
 // and unlocks the directory. Only a program that keeps the points itself needs the returned ones. Waiting
 // calls, and a second Close, get ErrClosed.
 //
+// On a full disk, Close leaves out the files that do not fit, and the next recovery rebuilds them. That is no error,
+// unless the program keeps the points itself. It then gets ErrNoSpace, and must not set Options.Clean next time.
+//
 // If an I/O error has disabled appends, Close only closes the files, and returns that error. For a log of a
 // store it returns ErrOwned, so close the store instead.
 func (l *Log) Close(ctx context.Context) (Points, error) {

@@ -131,8 +131,10 @@ func (l *Log) saveIdleTimes() {
 	if file := l.encodeIdleTimes(lived); file == nil {
 		err = l.removeIdleTimes()
 	} else {
-		l.idle.hasFile.Store(true)
-		err = replaceUnsynced(l.o.FS, l.idlePath(), file)
+		_, err = l.writeDerived(func() error {
+			l.idle.hasFile.Store(true)
+			return replaceUnsynced(l.o.FS, l.idlePath(), file)
+		})
 	}
 	if err != nil && !isShortage(segment.NoSpace(err)) {
 		l.reportMaintenance(l.idlePath(), err)

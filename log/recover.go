@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/partition/logscan"
@@ -45,7 +44,7 @@ func (l *Log) Recover(ctx context.Context) (Recovery, error) {
 // These steps remain:
 //  1. Write and sync the pieces.
 //  2. Finish interrupted deletions and swaps.
-//  3. Save and sync a copy of everything that will be cut, and then cut from the last segment backward.
+//  3. Cut from the last segment backward. A copy of each cut is saved and synced first.
 //  4. Rewrite and sync everything above the recovery point. If the disk may be full, a log with DurabilityOS
 //     leaves this to its next checkpoint.
 //  5. Remove the producer snapshots above the log end.
@@ -93,20 +92,52 @@ func (l *Log) WritePieces() error {
 	return l.loader.writePieces()
 }
 
-func (p *loader) recover(ctx context.Context) (Recovery, error) {
-	l := p.log
-	r := Recovery{Unclean: !l.o.Clean && !p.isAsClosed()}
+// Prepare runs the steps of Recover that cannot do without space, and that free the space which was allocated in
+// advance. A store does that for all its logs before any of them writes derived files. Recover returns the same
+// error, unless it succeeds in writing the pieces.
+func (h held) Prepare() error {
+	l := h.log
+	l.maintainMu.Lock()
+	defer l.maintainMu.Unlock()
+	p := l.loader
+	if p == nil {
+		return nil
+	}
+	if err := p.writePieces(); err != nil {
+		return err
+	}
 	p.checkIdle()
+	return p.cutFiles()
+}
+
+// cutFiles finishes interrupted swaps and deletions, and cuts the log. It does that only once.
+func (p *loader) cutFiles() error {
+	if !p.isCut {
+		p.isCut = true
+		p.cutErr = p.finishSwaps()
+		if p.cutErr == nil {
+			p.cutErr = p.applyCuts()
+		}
+	}
+	return p.cutErr
+}
+
+func (p *loader) recover(ctx context.Context) (Recovery, error) {
+	l, r := p.log, &p.result
+	r.Unclean = !l.o.Clean && !p.isAsClosed()
+	if !p.isCut {
+		p.checkIdle()
+	}
 	l.opening.behind = p.pace == deferData
 	steps := []func() error{
 		p.openSpare,
-		p.writePieces,
-		p.finishSwaps,
-		func() error { return p.applyCuts(&r) },
+		func() error { return l.withReserve(func() error { return segment.NoSpace(p.writePieces()) }) },
+		p.cutFiles,
+		p.forgetShed,
 		func() error { return p.renew(ctx) },
-		func() error { return p.rewrite(ctx, &r) },
+		func() error { return p.rewrite(ctx, r) },
 		p.reopenWalked,
-		l.repairIndexes,
+		func() error { _, err := l.repairIndexes(); return err },
 		p.dropSnapshots,
 		p.dropIdleTimes,
 		p.makeDurable,
@@ -114,7 +145,7 @@ func (p *loader) recover(ctx context.Context) (Recovery, error) {
 	}
 	for _, step := range steps {
 		if err := step(); err != nil {
-			return r, fmt.Errorf("recover %s: %w", l.o.name(), err)
+			return *r, fmt.Errorf("recover %s: %w", l.o.name(), err)
 		}
 	}
 	l.life.enter(stageOpened)
@@ -123,7 +154,17 @@ func (p *loader) recover(ctx context.Context) (Recovery, error) {
 	if r.Unclean && (r.CheckedBytes > 0 || len(p.plan.Cuts) > 0) {
 		l.event(Event{Kind: EventRecovered, From: p.plan.Start, To: p.plan.Offset, Bytes: r.CheckedBytes})
 	}
-	return r, nil
+	return *r, nil
+}
+
+// forgetShed takes the index files that Shed has removed out of the plan.
+func (p *loader) forgetShed() error {
+	if p.isShed {
+		walked := &p.plan.Walked[len(p.plan.Walked)-1].Files
+		walked.Paths = segment.Paths{segment.KindLog: walked.Paths[segment.KindLog]}
+		p.idle, p.timesEnded = false, false
+	}
+	return nil
 }
 
 // writePieces writes the pieces into the segments. At DurabilityOS it leaves bytes that are
@@ -159,51 +200,6 @@ func (p *loader) finishSwaps() error {
 		s.SetPaths(byBase[s.Base])
 	}
 	return nil
-}
-
-// applyCuts saves what is cut in another file, syncs that, and then cuts.
-func (p *loader) applyCuts(r *Recovery) error {
-	l := p.log
-	if err := p.saveCuts(r); err != nil {
-		return err
-	}
-	if len(p.plan.Cuts) > 0 && (p.pace == syncAll || len(r.CutFiles) > 0) {
-		if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
-			return err
-		}
-	}
-	for i := len(p.plan.Cuts) - 1; i >= 0; i-- { // from the last segment to the first, so that the log never has a gap
-		c := p.plan.Cuts[i]
-		if c.Whole {
-			if err := segment.Remove(l.env, segment.OpenSealed(l.env, c.Files)); err != nil {
-				return err
-			}
-			continue
-		}
-		if err := p.truncateFile(c.Files.Paths[segment.KindLog], c.Pos); err != nil {
-			return err
-		}
-	}
-	if !p.plan.Emptied {
-		return nil
-	}
-	var all []*segment.Segment
-	for _, f := range p.plan.Listing.Segments {
-		all = append(all, segment.OpenSealed(l.env, f))
-	}
-	return segment.Remove(l.env, all...)
-}
-
-func (p *loader) truncateFile(path string, size int64) error {
-	f, err := p.log.o.FS.OpenFile(path, os.O_RDWR, 0)
-	if err != nil {
-		return err
-	}
-	err = f.Truncate(size)
-	if err == nil && p.pace == syncAll { // otherwise no batch is cut, and what comes back is cut again
-		err = f.Sync()
-	}
-	return errors.Join(err, f.Close())
 }
 
 // reopenWalked opens the scanned segments again as sealed ones and the last as the active
@@ -249,41 +245,22 @@ func (p *loader) reopenWalked() error {
 		return nil
 	}
 	// Reserve space, so that ongoing transactions can end even if the disk becomes full.
-	if err := l.active.Extend(segment.MarkerReserve); err != nil && !errors.Is(err, ErrNoSpace) {
-		return err
-	}
-	return nil
+	_, err := l.writeDerived(func() error { return l.active.ExtendExactly(segment.MarkerReserve) })
+	return err
 }
 
 // sealWalked seals a scanned segment that ends at an offset, or leaves that for later, as if the segment had just
 // been rolled. The caller must hold appendMu.
 func (p *loader) sealWalked(s *segment.Segment, end int64) error {
 	l := p.log
-	if p.pace != deferData && len(l.sealing) == 0 {
-		if err := s.Trim(); err != nil { // It syncs the segment, and a failed sync cannot be repeated.
+	if p.pace != deferData {
+		if err := s.Trim(); err != nil {
 			return err
 		}
-		if err := s.Seal(); !p.leavesToCheckpoint(err) {
-			return err
-		}
+		return l.sealSegment(s)
 	}
 	l.sealing = append(l.sealing, sealing{segment: s, end: end})
 	l.unsealed.Add(1)
-	return nil
-}
-
-// repairIndexes writes the index files of sealed segments that are missing or wrong. The
-// caller must hold maintainMu.
-func (l *Log) repairIndexes() error {
-	for _, s := range l.view.Load().segments {
-		repaired, err := s.RepairIndexes()
-		if err != nil {
-			return err
-		}
-		if repaired {
-			l.unsyncedNames.Add(1)
-		}
-	}
 	return nil
 }
 
@@ -325,9 +302,11 @@ func (p *loader) makeDurable() error {
 		}
 		if p.lacksIndexes() {
 			l.unsyncedNames.Add(1)
-			if err := l.active.CreateIndexes(); err != nil {
+			wrote, err := l.writeDerived(l.active.CreateIndexes)
+			if err != nil {
 				return err
 			}
+			l.opening.unindexed = !wrote
 		}
 		return l.syncNames()
 	}
@@ -342,7 +321,7 @@ func (p *loader) makeDurable() error {
 	}
 	// Write the corrected epochs: wrong entries of the file would be used again once the log
 	// has grown past them.
-	err := l.epochs.Write(l.o.FS, l.o.Dir)
+	_, err := l.writeEpochs()
 	if err != nil && (p.epochsWrong() || !p.leavesToCheckpoint(err)) {
 		return err
 	}
@@ -350,7 +329,8 @@ func (p *loader) makeDurable() error {
 		l.unsyncedNames.Add(1)
 	}
 	if !l.o.Clean && !p.idle {
-		if err := l.active.FlushIndexes(); err != nil && !p.leavesToCheckpoint(err) {
+		l.indexed[l.active.Base] = -indexLagMax // The files may have entries of batches that are lost.
+		if _, err := l.writeAllIndexes(l.active); err != nil {
 			return err
 		}
 	}

@@ -86,7 +86,7 @@ func (p *loader) choosePace(served, sameBoot bool) pace {
 func (p *loader) deferSyncs() error {
 	l := p.log
 	if p.epochsWrong() {
-		if err := l.epochs.Write(l.o.FS, l.o.Dir); err != nil {
+		if _, err := l.writeEpochs(); err != nil {
 			return err
 		}
 	}

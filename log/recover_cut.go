@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/partition/logscan"
@@ -23,28 +24,54 @@ import (
 // saves more. It limits the space that repeated crashes take.
 const earlierCutsMax = 3
 
-// saveCuts saves and syncs a copy of everything that will be cut, and prepares the events.
-func (p *loader) saveCuts(r *Recovery) (err error) {
-	unacked := &p.log.unacked
-	unacked.set(p.log.o.FS, p.log.o.Dir, p.plan.Listing.Unacked)
-	if p.source.Member {
-		return nil
-	}
-	if p.plan.Unjournaled {
+// applyCuts cuts the log, from the last segment to the first, so that it never has a gap.
+func (p *loader) applyCuts() error {
+	l := p.log
+	unacked := &l.unacked
+	unacked.set(l.o.FS, l.o.Dir, p.plan.Listing.Unacked)
+	if p.plan.Unjournaled && !p.source.Member {
 		if err := unacked.removeOldest(len(unacked.files) - earlierCutsMax); err != nil {
 			return err
 		}
 	}
-	for i, c := range p.plan.Cuts {
-		e := Event{Kind: EventTailCut, From: c.Offset, To: c.Offset, Bytes: c.Files.Size - c.Pos, ValidAfter: c.ValidAfter, Err: c.Err}
-		if i+1 < len(p.plan.Cuts) && p.plan.Cuts[i+1].Whole {
-			e.To = p.plan.Cuts[i+1].Offset
+	events := make([]Event, len(p.plan.Cuts))
+	for i, c := range slices.Backward(p.plan.Cuts) {
+		events[i] = p.cutEvent(i)
+		if err := p.applyCut(c, &events[i]); err != nil {
+			return err
 		}
-		e.Unacknowledged = p.cutsUnacknowledged()
+	}
+	if !p.source.Member {
+		p.noteCuts(events)
+	}
+	if !p.plan.Emptied {
+		return nil
+	}
+	var all []*segment.Segment
+	for _, f := range p.plan.Listing.Segments {
+		all = append(all, segment.OpenSealed(l.env, f))
+	}
+	return segment.Remove(l.env, all...)
+}
+
+// cutEvent returns the event for the i-th cut of the plan, without its copy.
+func (p *loader) cutEvent(i int) Event {
+	cuts := p.plan.Cuts
+	c := cuts[i]
+	e := Event{Kind: EventTailCut, From: c.Offset, To: c.Offset, Bytes: c.Files.Size - c.Pos, ValidAfter: c.ValidAfter, Err: c.Err}
+	if i+1 < len(cuts) && cuts[i+1].Whole {
+		e.To = cuts[i+1].Offset
+	}
+	e.Unacknowledged = p.cutsUnacknowledged()
+	return e
+}
+
+// noteCuts adds the cuts to the result of the recovery, and keeps the events that are worth reporting.
+func (p *loader) noteCuts(events []Event) {
+	r := &p.result
+	for i, c := range p.plan.Cuts {
+		e := events[i]
 		if c.HasBytes() {
-			if err := p.saveCut(c, &e); err != nil {
-				return err
-			}
 			r.CutBytes += e.Bytes
 			r.ValidAfter = r.ValidAfter || c.ValidAfter
 		}
@@ -55,7 +82,76 @@ func (p *loader) saveCuts(r *Recovery) (err error) {
 			p.events = append(p.events, e)
 		}
 	}
-	return nil
+}
+
+// applyCut saves a durable copy of one cut, completes its event, and cuts the file.
+//
+// A copy takes about as much space as its cut frees afterwards. On a full disk the bytes are therefore moved in
+// pieces, while no other log of the store has a copy whose original still exists.
+func (p *loader) applyCut(c logscan.Cut, e *Event) error {
+	if !c.HasBytes() || p.source.Member {
+		return p.cutFile(c, e)
+	}
+	lock := new(sync.RWMutex)
+	if w := p.log.o.Workers; w != nil {
+		lock = &w.cuts
+	}
+	lock.RLock()
+	err := p.saveCut(c, e, p.copyBytes)
+	if !vfs.IsFull(err) {
+		defer lock.RUnlock()
+	} else {
+		lock.RUnlock()
+		lock.Lock()
+		defer lock.Unlock()
+		err = p.saveCut(c, e, p.moveBytes)
+	}
+	if err != nil {
+		return err
+	}
+	return p.cutFile(c, e)
+}
+
+// cutFile removes the bytes of a cut from the log, after it has made the name of their copy durable.
+func (p *loader) cutFile(c logscan.Cut, e *Event) error {
+	l := p.log
+	if p.pace == syncAll || e.File != "" {
+		if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
+			return err
+		}
+	}
+	if c.Whole {
+		return segment.Remove(l.env, segment.OpenSealed(l.env, c.Files))
+	}
+	return p.truncateFile(c.Files.Paths[segment.KindLog], c.Pos)
+}
+
+// cutUnwritten frees the space that was allocated in advance, ahead of the other cuts. That space is no sign of a loss.
+func (p *loader) cutUnwritten() error {
+	if p.isCut || len(p.plan.Cuts) != 1 {
+		return nil
+	}
+	c := p.plan.Cuts[0]
+	if !c.Zeros || c.ValidAfter || c.Whole {
+		return nil
+	}
+	f, err := p.source.FS.OpenFile(c.Files.Paths[segment.KindLog], os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Truncate(c.Pos), f.Close())
+}
+
+func (p *loader) truncateFile(path string, size int64) error {
+	f, err := p.log.o.FS.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	err = f.Truncate(size)
+	if err == nil && p.pace == syncAll { // otherwise no batch is cut, and what comes back is cut again
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close())
 }
 
 // cutsUnacknowledged reports whether no client can know of what is cut. An incomplete last run of the
@@ -64,13 +160,13 @@ func (p *loader) cutsUnacknowledged() bool { return p.plan.Unjournaled && !p.sou
 
 // saveCut saves one cut, and completes its event. A full disk must not keep a partition closed after an
 // ordinary crash, so bytes that no client knows of are then cut without a copy, and with a warning.
-func (p *loader) saveCut(c logscan.Cut, e *Event) (err error) {
+func (p *loader) saveCut(c logscan.Cut, e *Event, fill cutFiller) (err error) {
 	if !p.plan.Unjournaled {
-		e.File, err = p.copyCut(c, func(at int64) string { return segment.CutName(c.Files.Base, at) })
+		e.File, err = p.copyCut(c, fill, func(at int64) string { return segment.CutName(c.Files.Base, at) })
 		return err
 	}
 	saved := segment.UnackedCut{Base: c.Files.Base, End: p.plan.Offset}
-	e.File, err = p.copyCut(c, func(at int64) string {
+	e.File, err = p.copyCut(c, fill, func(at int64) string {
 		saved.UnixMilli = at
 		return saved.Name()
 	})
@@ -88,10 +184,10 @@ func (p *loader) saveCut(c logscan.Cut, e *Event) (err error) {
 }
 
 // copyCut copies a cut into a new file, whose name depends on a time, and syncs it. After an error it
-// leaves no file.
-func (p *loader) copyCut(c logscan.Cut, nameAt func(unixMilli int64) string) (path string, err error) {
+// leaves no file, unless that has the only copy of some bytes.
+func (p *loader) copyCut(c logscan.Cut, fill cutFiller, nameAt func(unixMilli int64) string) (path string, err error) {
 	o := &p.log.o
-	from, err := o.FS.Open(c.Files.Paths[segment.KindLog])
+	from, err := o.FS.OpenFile(c.Files.Paths[segment.KindLog], os.O_RDWR, 0)
 	if err != nil {
 		return "", err
 	}
@@ -107,17 +203,67 @@ func (p *loader) copyCut(c logscan.Cut, nameAt func(unixMilli int64) string) (pa
 			return "", err
 		}
 	}
-	err = logscan.CopySparse(to, from, c.Pos, c.Files.Size)
-	if err == nil {
-		err = to.Sync()
-	}
+	hasMoved, err := fill(to, from, c)
 	if err = errors.Join(err, to.Close()); err == nil {
 		return path, nil
+	}
+	if hasMoved {
+		return "", fmt.Errorf("%s has the end of the bytes that are being cut: %w", path, err)
 	}
 	if removal := o.FS.Remove(path); removal != nil {
 		return "", fmt.Errorf("remove the incomplete copy (%v): %w", err, removal)
 	}
 	return "", err
+}
+
+// cutFiller writes the bytes of a cut from its segment into an empty file, and syncs that. It reports whether the
+// segment may have lost any of them.
+type cutFiller func(to, from vfs.File, c logscan.Cut) (hasMoved bool, err error)
+
+// copyBytes is the cutFiller that leaves the segment as it is.
+func (p *loader) copyBytes(to, from vfs.File, c logscan.Cut) (hasMoved bool, err error) {
+	if err := logscan.CopySparse(to, from, c.Pos, c.Files.Size); err != nil {
+		return false, err
+	}
+	return false, to.Sync()
+}
+
+// Limits of the pieces in which moveBytes works.
+const (
+	moveBytesMin = 16 << 10
+	moveBytesMax = 16 << 20
+)
+
+// moveBytes is the cutFiller for a full disk. It works from the end backward, and truncates the segment whenever a
+// piece is durable in the copy. After a crash, the next recovery saves the rest in another file.
+func (p *loader) moveBytes(to, from vfs.File, c logscan.Cut) (hasMoved bool, err error) {
+	o := &p.log.o
+	if err := to.Truncate(c.Files.Size - c.Pos); err != nil {
+		return false, err
+	}
+	if err := o.FS.SyncDir(o.Dir); err != nil {
+		return false, err
+	}
+	for end := c.Files.Size; end > c.Pos; {
+		free, _ := vfs.Space(o.FS, o.Dir)
+		start := max(end-min(max(free/2, moveBytesMin), moveBytesMax), c.Pos)
+		isEmpty, err := logscan.OnlyZeros(from, start, end)
+		if err == nil && !isEmpty {
+			err = logscan.CopyRange(to, start-c.Pos, from, start, end-start)
+		}
+		if err == nil {
+			err = to.Sync()
+		}
+		if err != nil {
+			return hasMoved, err
+		}
+		hasMoved = hasMoved || !isEmpty
+		if err := from.Truncate(start); err != nil {
+			return hasMoved, err
+		}
+		end = start
+	}
+	return hasMoved, nil
 }
 
 // unackedCuts has the files in which recoveries saved bytes that the journal never had. The log's

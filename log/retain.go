@@ -222,7 +222,8 @@ func (l *Log) syncAll(ctx context.Context) error {
 		}
 	}
 	_, err := l.checkpoint(ctx)
-	if !errors.Is(err, ErrNoSpace) {
+	lacksEpochs := err == nil && l.epochs.IsDirty() && !l.o.isInStore() // A store has the newest epoch elsewhere too.
+	if !lacksEpochs && !errors.Is(err, ErrNoSpace) {
 		return err
 	}
 	if l.o.role != nil { // after a crash it ends at its recovery point, which must not be below its start

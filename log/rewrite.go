@@ -54,7 +54,13 @@ func (p *loader) rewrite(ctx context.Context, r *Recovery) error {
 		if p.pace == deferData || mayWait && l.o.Workers != nil && l.o.Workers.Room().IsShort() {
 			from = w.End.Pos
 		}
-		err := p.rewriteWalked(w, from)
+		rewrite := func() error { return segment.NoSpace(p.rewriteWalked(w, from)) }
+		var err error
+		if mayWait {
+			err = rewrite()
+		} else {
+			err = l.withReserve(rewrite)
+		}
 		if mayWait && vfs.IsFull(err) {
 			from, err = w.End.Pos, p.restoreLength(w)
 			p.idle, p.timesEnded = false, false // the length is not synced

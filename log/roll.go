@@ -215,7 +215,7 @@ func (l *Log) seal(s sealing) error {
 	}
 	l.flushMu.Unlock()
 	if err == nil && unsealed {
-		err = s.segment.Seal()
+		err = l.sealSegment(s.segment)
 	}
 	if err == nil {
 		// The recovery point may be after this segment already. Then recovery would use an
@@ -228,9 +228,7 @@ func (l *Log) seal(s sealing) error {
 	if err == nil && s.snapshot != nil {
 		// Without space the log can do without this snapshot, as it does if segments are rolled
 		// quickly.
-		if err = l.writeSnapshot(s.snapshot, s.end); isShortage(err) {
-			err = nil
-		}
+		err = l.storeOptionalSnapshot(l.finishSnapshot(s.snapshot), s.end)
 	}
 	if err != nil && l.life.latched() == nil {
 		err = l.fail("seal a segment of", err)
@@ -241,13 +239,12 @@ func (l *Log) seal(s sealing) error {
 	return nil
 }
 
-// writeSnapshot finishes a snapshot of the producer state at offset, writes it, and removes
-// unnecessary older ones. The caller must hold maintainMu, and everything below offset must be
-// on the disk.
-func (l *Log) writeSnapshot(s *producerstate.Snapshot, offset int64) error {
+// finishSnapshot returns the file of a snapshot that is about to be stored. The caller must hold maintainMu, and
+// everything below the snapshot's offset must be on the disk.
+func (l *Log) finishSnapshot(s *producerstate.Snapshot) []byte {
 	file := l.encodeSnapshot(s)
 	l.snapshotBytes = l.AppendedBytes()
-	return l.storeSnapshot(file, offset)
+	return file
 }
 
 // storeSnapshot writes a snapshot, and removes those that neither recovery (from the recovery
@@ -297,7 +294,7 @@ func (l *Log) snapshotNow() error {
 		err = l.indexBelow(end)
 	}
 	if err == nil {
-		err = l.writeSnapshot(s, end)
+		err = l.storeSnapshot(l.finishSnapshot(s), end)
 	}
 	l.appendMu.Lock()
 	s.Discard()

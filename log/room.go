@@ -56,6 +56,16 @@ func (r *Room) End() { r.short.Store(false) }
 // IsShort reports whether there is a shortage. It takes no lock.
 func (r *Room) IsShort() bool { return r.short.Load() }
 
+// isExposed reports whether the free space may be that of the keeper. A store that is starting or stopping has a
+// shortage even while its keeper holds all of its space.
+func (r *Room) isExposed() bool {
+	if !r.IsShort() {
+		return false
+	}
+	keeper, ok := r.keeper.(interface{ IsWhole() bool })
+	return !ok || !keeper.IsWhole()
+}
+
 // Short returns a channel that is closed when a shortage begins.
 func (r *Room) Short() <-chan struct{} {
 	began := r.began.Next()

@@ -204,9 +204,9 @@ func (p *loader) checkCommitted() error {
 		"and to end the replication, advance the high watermark to the log end before Close", ErrInvalidOptions, committed)
 }
 
-// leavesToCheckpoint reports whether recovery goes on after an error in writing indexes or leader epochs. A store
-// keeps a reserve for them, but a log on its own must open on a full disk, so that records can be deleted. The
-// recovery point then stays, and the next checkpoint writes those files.
+// leavesToCheckpoint reports whether recovery goes on after an error in replacing the file of leader epochs. A store
+// keeps a reserve for that, but a log on its own must open on a full disk, so that records can be deleted. The
+// recovery point then stays, and the next checkpoint writes the file.
 func (p *loader) leavesToCheckpoint(err error) bool {
 	l := p.log
 	if !errors.Is(segment.NoSpace(err), ErrNoSpace) || p.given.isInStore() || l.o.Backing != nil {
@@ -258,12 +258,12 @@ func (s *standalone) write(p Points, closed bool) error {
 		Replicated: s.isReplicated, Closed: closed})
 }
 
-// recordClose stores the points of a log that was closed cleanly, unless the caller keeps them.
-func (s *standalone) recordClose(p Points) error {
+// recordClose stores the points of a closed log, unless the caller keeps them.
+func (s *standalone) recordClose(p Points, isClean bool) error {
 	if s.points == nil {
 		return nil
 	}
-	err := s.write(p, true)
+	err := s.write(p, isClean)
 	if err != nil && !vfs.IsFull(err) { // On a full disk the earlier points stay, and they are still true.
 		return fmt.Errorf("record the points: %w", err)
 	}

@@ -27,6 +27,7 @@ type Workers struct {
 	wakes    *frontier.WakeQueue
 	room     Room
 	advances advanceSet
+	cuts     sync.RWMutex       // see loader.applyCut
 	throttle *throttle.Throttle // see held.Throttle; may be nil
 	removed  func()             // see held.OnRemoval; may be nil
 

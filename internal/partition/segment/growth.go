@@ -86,8 +86,11 @@ func (s *Segment) Unclaimed() int64 { return max(s.growth.length.Load()-s.growth
 // IsAtLimit reports whether the file has all the space that the segment is meant to use.
 func (s *Segment) IsAtLimit() bool { return s.growth.allocated.Load() >= s.growth.limit }
 
-// Extend is ExtendBy without any space in advance.
-func (s *Segment) Extend(n int64) error { return s.ExtendBy(n, 0) }
+// Extend is ExtendBy with the usual claim, and no more space in advance.
+func (s *Segment) Extend(n int64) error { return s.ExtendBy(n, ClaimBytes) }
+
+// ExtendExactly is ExtendBy without any space in advance, for a disk on which every block counts.
+func (s *Segment) ExtendExactly(n int64) error { return s.ExtendBy(n, 0) }
 
 // ExtendBy claims room for n bytes. If the file must grow for that, it gets step bytes of room if possible. Appends
 // may continue meanwhile. On a full disk it returns ErrNoSpace. After EndGrowth it returns ErrGone.
@@ -102,7 +105,7 @@ func (s *Segment) ExtendBy(n, step int64) error {
 	if g.claim(size, n) {
 		return nil
 	}
-	want := max(size+n, min(size+max(step, ClaimBytes), g.limit))
+	want := max(size+n, min(size+step, g.limit))
 	err := s.allocateLocked(want)
 	if errors.Is(err, ErrNoSpace) && size+n < want {
 		err = s.allocateLocked(size + n) // use the rest of the limit too

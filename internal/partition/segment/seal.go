@@ -74,20 +74,8 @@ func (s *Segment) Seal() error {
 	if err := s.WriteIndexes(x.Offsets, x.TimeIndex, s.active.txns); err != nil {
 		return err
 	}
-	s.timesMu.Lock()
-	times := x.Times
-	s.times = &times
-	s.timesMu.Unlock()
 	s.setIndexPaths(s.active.txns)
-	s.mu.Lock()
-	s.active = nil
-	s.buffer.Store(nil)
-	h := s.handle.Swap(nil)
-	s.mu.Unlock()
-	if h == nil {
-		return nil
-	}
-	return h.end()
+	return s.endActive()
 }
 
 // setIndexPaths records which index files exist.

@@ -306,7 +306,7 @@ func (s *Segment) rebuildIndexes(txns bool) bool {
 // is damaged or cannot be read; errors are those of writing. The caller must sync the
 // directory.
 func (s *Segment) RepairIndexes() (bool, error) {
-	if s.has(KindOffsetIndex) && s.has(KindTimeIndex) && !s.wrong.Load() || s.Unsealed() {
+	if !s.LacksIndexes() {
 		return false, nil
 	}
 	s.wrong.Store(false) // reset first, so that a failure is not repeated forever

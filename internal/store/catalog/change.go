@@ -45,6 +45,7 @@ func (c *Catalog) commit(m *datadir.Manifest) error {
 		c.manifest = m
 		c.inDoubt.Store(false)
 		c.recordRevision()
+		c.reserve.fit(m)
 		return nil
 	}
 	err = fmt.Errorf("write the manifest: %w%s", err, datadir.Advice(err))

@@ -6,12 +6,15 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // closeGrace is how long Close waits after the end of its context: enough to close the files
@@ -19,7 +22,7 @@ import (
 const closeGrace = 200 * time.Millisecond
 
 // Close closes every log and leaves a directory that opens without recovery, here and in
-// Kafka. If ctx ends first, the remaining logs are left as after a crash, and Close returns
+// Kafka, unless the disk is full. If ctx ends first, the remaining logs are left as after a crash, and Close returns
 // the error of ctx. If a call of the file system or a change of topics hangs, Close returns
 // without waiting for it; the directory stays locked and its files open until that call ends
 // and the rest is done. A second Close waits for the first one, until its own ctx ends, and
@@ -54,6 +57,8 @@ type shutdown struct {
 	c     *Catalog
 	ended chan struct{} // closed when run has returned, unless Options.Manual is set
 	err   error         // the result of run; set before ended is closed
+
+	lackingFiles atomic.Int64 // logs that had no space for their derived files
 }
 
 // await waits until run has ended. It returns false if ctx ended more than closeGrace
@@ -77,7 +82,8 @@ func (s *shutdown) await(ctx context.Context) bool {
 // run does the work of the first Close.
 //
 // It omits the clean-shutdown marker if a partition is damaged, has failed or did not close in time, if
-// the directory of a deleted topic could not be moved, or if the manifest is in doubt.
+// the disk has no space for derived files, if the directory of a deleted topic could not be moved, or if the manifest
+// is in doubt.
 func (s *shutdown) run(ctx context.Context) error {
 	c := s.c
 	s.stopAppends(c.all())
@@ -87,7 +93,7 @@ func (s *shutdown) run(ctx context.Context) error {
 	c.loop.Wait()
 	c.tasks.all().Stop() // A caller of Work may be running one.
 	c.cleaner.Wait()
-	spent := c.reserve.close() // first: the next steps may need the space
+	parked := c.reserve.park()
 	doubt := s.endChanges(ctx)
 	list := c.all()
 	settled := c.member.drained(ctx, s.flushJournal(ctx, list))
@@ -102,9 +108,10 @@ func (s *shutdown) run(ctx context.Context) error {
 	if c.o.ReadOnly {
 		return err
 	}
-	err = errors.Join(err, spent, settled, doubt)
+	err = errors.Join(err, parked, settled, doubt)
 	c.member.closed(err)
-	whole := err == nil && !c.member.isBroken() && !c.unseen && !deletionInPlace(c.fs, c.dir, c.manifest) &&
+	lacksFiles := s.reportLackingFiles()
+	whole := err == nil && !lacksFiles && !c.member.isBroken() && !c.unseen && !deletionInPlace(c.fs, c.dir, c.manifest) &&
 		!slices.ContainsFunc(list, func(p *partition) bool { return p.err != nil && !p.missing })
 	if e := c.checkpoints.Write(context.WithoutCancel(ctx), true); e != nil {
 		err = errors.Join(err, fmt.Errorf("write the checkpoints of %s: %w", c.dir, e))
@@ -112,17 +119,29 @@ func (s *shutdown) run(ctx context.Context) error {
 	err = errors.Join(err, c.forgetServed(c.manifest))
 	c.clock.close()
 	if c.backing != nil {
-		err = errors.Join(err, c.backing.end(err == nil))
+		err = errors.Join(err, c.backing.end(err == nil && !lacksFiles))
 	}
 	if whole && err == nil {
 		err = wal.RemoveRescue(c.fs, c.dir)
 	}
+	err = errors.Join(err, c.reserve.close(lacksFiles || vfs.IsFull(err) || errors.Is(err, log.ErrNoSpace)))
 	if whole && err == nil && !c.member.isReplaying() {
 		if e := s.markClean(); e != nil {
 			err = fmt.Errorf("write the clean mark of %s: %w", c.dir, e)
 		}
 	}
 	return errors.Join(err, c.lock.Release())
+}
+
+// reportLackingFiles reports whether a closed log has had no space for its derived files, and emits an event if so.
+// The journal and the mapped file then stay, so that their space is still there when the store starts again.
+func (s *shutdown) reportLackingFiles() bool {
+	n := int(s.lackingFiles.Load())
+	if n > 0 {
+		s.c.event(Event{Kind: storage.EventNoSpace, Count: n, Err: fmt.Errorf("%w for the indexes or snapshots of %d partitions; "+
+			"their records are stored, and the next start takes longer", log.ErrNoSpace, n)})
+	}
+	return n > 0
 }
 
 // endChanges resolves changes that are in doubt and tries pending deletions again. It returns
@@ -178,9 +197,12 @@ func (s *shutdown) closeLog(ctx context.Context, p *partition) error {
 	if err := ctx.Err(); err != nil {
 		return errors.Join(fmt.Errorf("close %s: %w", p.Partition, err), own(p.log).Abandon())
 	}
-	points, err := own(p.log).Close(ctx)
+	points, lacksFiles, err := own(p.log).Stop(ctx)
 	if err != nil {
 		return fmt.Errorf("close %s: %w", p.Partition, err)
+	}
+	if lacksFiles {
+		s.lackingFiles.Add(1)
 	}
 	c.checkpoints.Set(p.Partition, points)
 	return nil

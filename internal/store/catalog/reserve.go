@@ -7,9 +7,11 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -18,28 +20,49 @@ import (
 // contents have no meaning.
 const ReserveFile = "oncelog.reserve"
 
-// Limits of the size of the reserve, which is half of the journal's. A rename on a full btrfs
-// failed with half a megabyte free.
+// parkedReserveFile is the name of the reserve while the store starts or stops, and after a stop on a full disk.
+// ReserveFile itself shows that the store was serving; see startup.hadServed.
+const parkedReserveFile = ReserveFile + ".tmp"
+
+// Limits of the size of the reserve, which is half of the journal's unless the files at the root need more. A rename
+// on a full btrfs failed with half a megabyte free.
 const (
 	reserveBytesMin = 64 << 10
 	reserveBytesMax = 4 << 20
 )
 
+// rootBytes estimates the space for a new copy of each file at the root that lists topics or partitions, and for the
+// longer names that the directories of a deleted topic get.
+func rootBytes(m *datadir.Manifest) (n int64) {
+	const namesOfPartition, otherBytesOfPartition, bytesOfTopic = 6, 300, 1024
+	for _, t := range m.Topics {
+		n += bytesOfTopic + int64(t.Partitions)*int64(namesOfPartition*len(t.Name)+otherBytesOfPartition)
+	}
+	return n
+}
+
 // reserve is the reserve file. When the device is full it is removed, so that there is space
 // for the manifest and the checkpoint files: they are needed to delete topics and records, and
 // to begin and end transactions. From then on data is refused, until there is space for the
-// file again. It implements log.Keeper.
+// file again. The logs write no derived files meanwhile, so that these cannot take the space. It implements log.Keeper.
 type reserve struct {
 	// Set by newReserve.
-	fs   vfs.FS
-	path string
-	size int64
-	room *log.Room
-	logs *log.Workers // Their space in advance is given up before the reserve.
+	fs    vfs.FS
+	dir   string
+	usual int64 // the size, unless the files at the root need more
+	room  *log.Room
+	logs  *log.Workers // Their space in advance is given up before the reserve.
 
-	mu     sync.Mutex // held over I/O on the file; only leaves are taken with it
-	held   int64      // bytes of size that are still reserved: all, half or none
-	closed bool
+	// shed frees space when nothing is reserved any more, and reports whether it may have. Only startup sets it,
+	// while no other goroutine uses the reserve.
+	shed func() bool
+
+	isWhole atomic.Bool // All of size is reserved.
+
+	mu       sync.Mutex // held over I/O on the file; only leaves are taken with it
+	size     int64
+	held     int64 // bytes of size that are still reserved: all, half or none
+	isParked bool  // The file has the name parkedReserveFile, and is not regained.
 	// On a file system that copies on write, recovery needs new blocks for what the journal
 	// has. This part is given up only to recovery.
 	recovery int64
@@ -47,8 +70,42 @@ type reserve struct {
 }
 
 func newReserve(o *Options, logs *log.Workers) *reserve {
-	return &reserve{fs: o.Log.FS, path: filepath.Join(o.Dir, ReserveFile),
-		size: min(max(o.JournalBytes/2, reserveBytesMin), reserveBytesMax), room: logs.Room(), logs: logs}
+	size := min(max(o.JournalBytes/2, reserveBytesMin), reserveBytesMax)
+	return &reserve{fs: o.Log.FS, dir: o.Dir, usual: size, size: size, room: logs.Room(), logs: logs, isParked: true}
+}
+
+// path returns the present name of the file. The caller holds mu.
+func (r *reserve) path() string {
+	if r.isParked {
+		return filepath.Join(r.dir, parkedReserveFile)
+	}
+	return filepath.Join(r.dir, ReserveFile)
+}
+
+// setHeld records how much is reserved, and the size of the file. The caller holds mu.
+func (r *reserve) setHeld(held, file int64) {
+	r.held, r.file = held, file
+	r.isWhole.Store(held >= r.size)
+}
+
+// IsWhole reports whether none of the free space belongs to the reserve. The logs ask before they write derived files.
+func (r *reserve) IsWhole() bool { return r.isWhole.Load() }
+
+// fit makes each half of the reserve large enough for the files at the root of a store with this manifest. If there
+// is no space for that, a shortage begins.
+func (r *reserve) fit(m *datadir.Manifest) {
+	steps := (2*rootBytes(m) + reserveBytesMin - 1) / reserveBytesMin
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	wasWhole := r.IsWhole()
+	r.size = max(r.usual, steps*reserveBytesMin)
+	if excess := r.held - r.size; excess > 0 && r.keepOnly(r.file-excess) == nil {
+		r.setHeld(r.size, r.file-excess)
+	}
+	r.setHeld(r.held, r.file)
+	if wasWhole && r.held < r.size && r.make() != nil {
+		r.room.RunOut()
+	}
 }
 
 // withReserve returns the file system for files that are needed to free space: if they find
@@ -71,8 +128,9 @@ func (r *reserve) GiveUp() bool {
 		return true
 	}
 	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.giveHalf() || r.giveRest()
+	gave := r.giveHalf() || r.giveRest()
+	r.mu.Unlock()
+	return gave || (r.shed != nil && r.shed())
 }
 
 // GiveHalf gives up at most half. It is for the journal, whose checkpoints may take more space
@@ -93,7 +151,7 @@ func (r *reserve) giveHalf() bool {
 	if r.keepOnly(r.file-r.size/2) != nil {
 		return false
 	}
-	r.held, r.file = r.size/2, r.file-r.size/2
+	r.setHeld(r.held-r.size/2, r.file-r.size/2)
 	r.room.Given()
 	return true
 }
@@ -102,7 +160,7 @@ func (r *reserve) giveRest() bool {
 	if r.held == 0 || r.keepOnly(r.file-r.held) != nil {
 		return false
 	}
-	r.held, r.file = 0, r.file-r.held
+	r.setHeld(0, r.file-r.held)
 	r.room.Given()
 	return true
 }
@@ -110,9 +168,9 @@ func (r *reserve) giveRest() bool {
 // keepOnly truncates the file to n bytes, or removes it if n is 0.
 func (r *reserve) keepOnly(n int64) error {
 	if n == 0 {
-		return r.fs.Remove(r.path)
+		return r.fs.Remove(r.path())
 	}
-	f, err := r.fs.OpenFile(r.path, os.O_RDWR, 0)
+	f, err := r.fs.OpenFile(r.path(), os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
@@ -125,7 +183,7 @@ func (r *reserve) forRecovery(n int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.recovery = n
-	if r.file < r.size+n && r.make() != nil {
+	if r.lacksBytes() && r.make() != nil {
 		r.room.RunOut()
 	}
 }
@@ -135,7 +193,7 @@ func (r *reserve) forRecovery(n int64) {
 func (r *reserve) Regain() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.closed && r.file < r.size+r.recovery && r.make() != nil {
+	if r.isParked || (r.lacksBytes() && r.make() != nil) {
 		return
 	}
 	r.room.End()
@@ -144,7 +202,7 @@ func (r *reserve) Regain() {
 // roomForMore returns an error while the device is short of space: a new partition would take
 // the space that was given up for operations that free more.
 func (r *reserve) roomForMore() error {
-	free, _ := vfs.Space(r.fs, filepath.Dir(r.path))
+	free, _ := vfs.Space(r.fs, r.dir)
 	if r.room.IsShort() || (free >= 0 && free < segment.SpareBytes) { // Opening a log is not repeated.
 		own(nil).GiveBack(r.logs)
 	}
@@ -157,10 +215,13 @@ func (r *reserve) roomForMore() error {
 	return nil
 }
 
+// lacksBytes reports whether make has work to do. The caller holds mu.
+func (r *reserve) lacksBytes() bool { return r.held < r.size || r.file < r.size+r.recovery }
+
 // make grows the file to its full size, or leaves it as it was. It allocates in steps, since
 // btrfs frees only what was allocated at once.
 func (r *reserve) make() error {
-	f, err := r.fs.OpenFile(r.path, os.O_RDWR|os.O_CREATE, 0o644)
+	f, err := r.fs.OpenFile(r.path(), os.O_RDWR|os.O_CREATE, 0o644)
 	if err != nil {
 		return err
 	}
@@ -173,33 +234,119 @@ func (r *reserve) make() error {
 		err = errors.Join(err, f.Truncate(r.file))
 	}
 	if err = errors.Join(err, f.Close()); err == nil {
-		r.held, r.file = r.size, whole
+		r.setHeld(r.size, whole)
 	} else if r.file == 0 {
-		err = errors.Join(err, r.fs.Remove(r.path))
+		err = errors.Join(err, r.fs.Remove(r.path()))
 	}
 	return err
 }
 
-// open gives the space that a crashed store reserved to recovery. The shortage lasts until
+// open gives the space that the last store reserved to recovery. The shortage lasts until
 // Regain, also if an earlier opening, which failed, has used the space.
-func (r *reserve) open() error {
+func (r *reserve) open(m *datadir.Manifest) error {
 	r.room.RunOut()
-	return ignoreMissing(r.fs.Remove(r.path))
+	r.fit(m)
+	for _, name := range []string{ReserveFile, parkedReserveFile} {
+		if err := ignoreMissing(r.fs.Remove(filepath.Join(r.dir, name))); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-// close removes the file for good. It does nothing in a read-only store.
-func (r *reserve) close() error {
-	if r == nil {
-		return nil
+// hold reserves the space during recovery, so that the logs can write derived files into all that remains. If it
+// does not fit, the logs shed such files until it does.
+func (r *reserve) hold() {
+	for {
+		r.mu.Lock()
+		err := r.make()
+		r.yieldIfCopying()
+		r.mu.Unlock()
+		if !vfs.IsFull(err) || !r.shed() {
+			return
+		}
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.closed = true
+}
+
+// yieldIfCopying removes the file from a nearly full disk that copies on write. There every step of starting and
+// stopping needs space, and a sync that finds none cannot be repeated. The caller holds mu.
+func (r *reserve) yieldIfCopying() {
+	place, err := r.fs.Place(r.dir)
+	if err != nil || !place.Copies {
+		return
+	}
+	if free, _ := vfs.Space(r.fs, r.dir); free >= 0 && free < r.size {
+		_ = r.remove() // If it stays, it is given up when a write fails.
+	}
+}
+
+// remove removes the file. The caller holds mu.
+func (r *reserve) remove() error {
 	if r.file == 0 {
 		return nil
 	}
-	r.held, r.file = 0, 0
-	return ignoreMissing(r.fs.Remove(r.path))
+	if err := ignoreMissing(r.fs.Remove(r.path())); err != nil {
+		return err
+	}
+	r.setHeld(0, 0)
+	r.room.Given()
+	return nil
+}
+
+// serve ends hold, and gives the space to the last steps of recovery. The next Regain creates ReserveFile.
+func (r *reserve) serve() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	err := r.remove()
+	r.isParked = false
+	return err
+}
+
+// park is the first step of stopping. The space stays reserved, so that only the files which must be written get
+// it. It does nothing in a read-only store.
+func (r *reserve) park() error {
+	if r == nil {
+		return nil
+	}
+	own(nil).GiveBack(r.logs)
+	r.Regain()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	defer func() { r.isParked = true }()
+	r.yieldIfCopying()
+	if r.file == 0 || r.fs.Rename(r.path(), filepath.Join(r.dir, parkedReserveFile)) == nil {
+		return nil
+	}
+	err := r.remove()
+	r.setHeld(0, 0)
+	return err
+}
+
+// close is the last step of stopping. It removes the file, unless the disk is full. Then the next start needs the
+// space, which another program could take meanwhile.
+func (r *reserve) close(isFull bool) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !isFull {
+		return r.remove()
+	}
+	if r.lacksBytes() {
+		_ = r.make() // After an error the file is as it was.
+	}
+	return nil
+}
+
+// advice returns what to do about a store that has no space to start.
+func (r *reserve) advice(journalBytes int64) string {
+	r.mu.Lock()
+	need := r.size
+	r.mu.Unlock()
+	if place, err := r.fs.Place(r.dir); err == nil && place.Copies {
+		need += journalBytes
+	}
+	const mib = 1 << 20
+	return fmt.Sprintf(". Free at least %d MiB outside the data directory, or enlarge the disk. Do not delete the directory's .log "+
+		"files, checkpoints or oncelog.* files, because they hold acknowledged records. Once the store runs, it can delete topics", (need+mib-1)/mib)
 }
 
 func ignoreMissing(err error) error {

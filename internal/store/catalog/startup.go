@@ -35,9 +35,17 @@ func Open(o Options) (*Catalog, error) {
 	s := &startup{c: newCatalog(o), anchor: anchor, suspects: suspects{}}
 	if err := s.run(); err != nil {
 		s.c.stop()
-		return nil, fmt.Errorf("open data directory %s: %w%s", o.Dir, err, datadir.Advice(err))
+		return nil, fmt.Errorf("open data directory %s: %w%s", o.Dir, err, s.advice(err))
 	}
 	return s.c, nil
+}
+
+// advice returns what a user can do about the error of a startup.
+func (s *startup) advice(err error) string {
+	if r := s.c.reserve; r != nil && vfs.IsFull(err) {
+		return r.advice(s.c.o.JournalBytes)
+	}
+	return datadir.Advice(err)
 }
 
 // newCatalog returns a catalog that has not touched its directory yet.

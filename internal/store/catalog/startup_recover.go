@@ -24,7 +24,7 @@ import (
 //  1. Record the refused partitions if the clean-shutdown marker is valid. Then remove the marker, sync the
 //     directory, and record new leader epochs.
 //  2. Rewrite and sync the journal's runs that are not proven.
-//  3. Recover all logs in parallel.
+//  3. Recover all logs in parallel. The reserve is held while they write derived files.
 //  4. Record the refused partitions and the recovery points. Write the manifest if there are new topics, or if
 //     ongoing transactions may have lost records.
 //  5. Write the data that failed partitions could not take to a new rescue file.
@@ -39,9 +39,10 @@ func (s *startup) recover() error {
 		return err
 	}
 	c.clock.resume()
-	if err := c.reserve.open(); err != nil {
+	if err := c.reserve.open(s.manifest); err != nil {
 		return err
 	}
+	c.reserve.shed = s.shedder()
 	if err := s.touchLoaded(); err != nil { // on a full disk, this needs the space of the reserve
 		return err
 	}
@@ -56,6 +57,9 @@ func (s *startup) recover() error {
 	}
 	s.keepPoints()
 	if err := s.recoverAll(); err != nil {
+		return err
+	}
+	if err := c.reserve.serve(); err != nil {
 		return err
 	}
 	loader{c: c, recovery: s.recovery}.uploaded().checkAll()
@@ -162,7 +166,9 @@ func (s *startup) recoverAll() error {
 	c := s.c
 	list := c.all()
 	s.deferSyncs(list)
-	s.writePieces(list)
+	s.prepareAll(list)
+	c.reserve.hold()
+	c.reserve.shed = nil
 	bar := newProgress(&c.o, c.event, "recover", len(list))
 	return inParallel(len(list), c.o.Parallelism, func(i int) error {
 		defer bar.step()
@@ -208,15 +214,32 @@ func (s *startup) deferSyncs(list []*partition) {
 	}
 }
 
-// writePieces writes what journal and write buffer have into the segments of all logs, before
+// prepareAll writes what journal and write buffer have into the segments of all logs, and cuts them, before
 // the recovery of one of them takes the space for that.
-func (s *startup) writePieces(list []*partition) {
+func (s *startup) prepareAll(list []*partition) {
 	_ = inParallel(len(list), s.c.o.Parallelism, func(i int) error {
 		if p := list[i]; p.log != nil {
-			_ = p.log.WritePieces() // Recover tries again, and returns the error
+			_ = own(p.log).Prepare() // Recover returns the error.
 		}
 		return nil
 	})
+}
+
+// shedder returns a function that removes the derived files of more loaded logs with each call, until none are left.
+func (s *startup) shedder() func() bool {
+	left, step := s.c.all(), 16
+	sortPartitions(left)
+	return func() bool {
+		list := left[:min(step, len(left))]
+		left = left[len(list):]
+		step *= 2
+		for _, p := range list {
+			if p.log != nil {
+				_ = own(p.log).Shed() // Files that stay only take up space, and Recover meets a lasting fault too.
+			}
+		}
+		return len(list) > 0
+	}
 }
 
 // endRecovery ends recovery, when everything is in the segments: it writes what belongs to

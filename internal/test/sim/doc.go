@@ -63,6 +63,8 @@
 // Another test runs a script of all writing operations with the n-th file operation failing,
 // for n = 0, 1, 2 … until the script completes without a failure.
 //
+// A third test fills the disk of a Store with many partitions, and then stops and starts it in every way.
+//
 // # What is left out
 //
 // The other program works on one log at level fsync, does not change recovery points and

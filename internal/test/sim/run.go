@@ -2,8 +2,11 @@ package sim
 
 import (
 	"context"
+	"path/filepath"
 	"strings"
 
+	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/logdir"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -152,6 +155,13 @@ func (h *history) end(last bool) {
 		h.nextLife(lossKill)
 		return
 	}
+	if failed && !h.isMarkedClean() { // A full disk has kept derived files from being written, but no record.
+		for _, p := range h.partitions() {
+			p.powerSafe, p.killSafe = p.end(), p.end()
+		}
+		h.nextLife(lossKill)
+		return
+	}
 	if h.count.Failures == h.failures { // otherwise the next opening removes some of them
 		h.checkLeftovers()
 	}
@@ -162,6 +172,23 @@ func (h *history) end(last bool) {
 		h.inspect()
 	}
 	h.nextLife(lossNone)
+}
+
+// isMarkedClean reports whether the files say that the last stop was clean.
+func (h *history) isMarkedClean() bool {
+	switch h.sys.(type) {
+	case *store:
+		_, err := h.disk.Mem.Stat(filepath.Join(dir, checkpoint.CleanShutdownFile))
+		return err == nil
+	case *alone:
+		for _, p := range h.partitions() {
+			file, err := logdir.ReadPoints(h.disk.Mem, filepath.Join(dir, p.tp.String()))
+			if err != nil || !file.Points.Closed {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // crash ends the process at this point.

@@ -1,0 +1,83 @@
+package segment
+
+import (
+	"bytes"
+	"errors"
+	"io/fs"
+
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+// Recovery trusts the index files below the recovery point, and rebuilds those that are missing. On a full disk, a
+// segment therefore removes the files that it cannot bring up to date, which takes no space.
+
+// RemoveIndexes durably removes the index files of an unsealed segment. Its indexes stay in memory, and FlushIndexes
+// writes them again. Only one of these calls at a time is allowed.
+func (s *Segment) RemoveIndexes() error {
+	s.active.written = unwritten
+	// An offset index without an index of aborted transactions means that none was aborted, so it goes first.
+	for _, kinds := range [][]Kind{{KindOffsetIndex}, {KindTimeIndex, KindTxnIndex}} {
+		if err := s.removeFiles(kinds); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// removeFiles removes files of the segment, and syncs the directory. It also does that if they are gone already,
+// because an earlier process may have removed them without a sync.
+func (s *Segment) removeFiles(kinds []Kind) error {
+	for _, k := range kinds {
+		if err := s.env.FS.Remove(s.Path(k)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return NoSpace(err)
+		}
+		s.pathsMu.Lock()
+		s.paths[k] = ""
+		s.pathsMu.Unlock()
+	}
+	return s.env.FS.SyncDir(s.env.Dir)
+}
+
+// IsTxnIndexFiled reports whether the file of an unsealed segment lists exactly its aborted transactions. A missing
+// file lists none.
+func (s *Segment) IsTxnIndexFiled() bool {
+	a := s.active
+	if a.txns.Len() == a.written[KindTxnIndex-KindOffsetIndex] {
+		return true
+	}
+	entries := a.txns.AppendTo(nil, 0)
+	filed, err := vfs.ReadFile(s.env.FS, s.Path(KindTxnIndex), txnIndexMax)
+	return (err == nil || errors.Is(err, fs.ErrNotExist)) && bytes.Equal(filed, entries)
+}
+
+// SealWithoutIndexes is Seal for a full disk. The segment has no index files afterwards. Its next reader rebuilds the
+// indexes in memory, and RepairIndexes writes them.
+func (s *Segment) SealWithoutIndexes() error {
+	if err := s.RemoveIndexes(); err != nil {
+		return err
+	}
+	return s.endActive()
+}
+
+// LacksIndexes reports whether RepairIndexes has work to do.
+func (s *Segment) LacksIndexes() bool {
+	isIndexed := s.has(KindOffsetIndex) && s.has(KindTimeIndex) && !s.wrong.Load()
+	return !isIndexed && !s.Unsealed()
+}
+
+// endActive turns an unsealed segment into a sealed one, whose files are opened at its next use.
+func (s *Segment) endActive() error {
+	s.timesMu.Lock()
+	times := s.active.indexer.Times
+	s.times = &times
+	s.timesMu.Unlock()
+	s.mu.Lock()
+	s.active = nil
+	s.buffer.Store(nil)
+	h := s.handle.Swap(nil)
+	s.mu.Unlock()
+	if h == nil {
+		return nil
+	}
+	return h.end()
+}
