@@ -4,51 +4,56 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
+	"sync/atomic"
 )
 
-// partitioner chooses partitions as Kafka's producers do. Records with a key go to a partition
-// by the hash of the key, so that a key stays in its partition as long as the number of
-// partitions does not change. Records without a key go to one partition until a batch is full,
-// and then to another. Its methods are called with the lock of the producer held.
+// partitioner chooses the partitions of one topic as Kafka's producers do. Records with a key go to a partition
+// by the hash of the key, so that a key stays in its partition as long as the number of partitions does not
+// change. Records without a key go to one partition until a batch is full, and then to another.
+//
+// It takes no lock. A producer replaces it when the store's partitions have changed.
 type partitioner struct {
-	store  *Store
-	sticky map[string]*stickiness
+	topic      string
+	layout     <-chan struct{} // the result of Catalog.LayoutChanged for which it is valid
+	batchBytes int64
+
+	accumulators []atomic.Pointer[accumulator] // of each partition; nil until a record goes there
+
+	current atomic.Int64 // the partition for records without a key, modulo their number
+	left    atomic.Int64 // bytes until that changes
 }
 
-// stickiness is the current partition for records without a key of one topic.
-type stickiness struct {
-	nth  int // partition of the topic
-	left int // bytes until the partition changes
-}
-
-// choose returns the partition for a record of about size bytes. batchBytes is how much goes to
-// one partition before the next.
-func (p *partitioner) choose(topic string, key []byte, size, batchBytes int) (TopicPartition, error) {
-	n := p.store.catalog.Width(topic)
+// newPartitioner returns a partitioner for the present partitions of a topic.
+func newPartitioner(s *Store, topic string, batchBytes int) (*partitioner, error) {
+	layout := s.catalog.LayoutChanged() // It is read first, so that no later change is missed.
+	n := s.catalog.Width(topic)
 	if n == 0 {
-		return TopicPartition{}, fmt.Errorf("%w: topic %q", ErrUnknownPartition, topic)
+		return nil, unknownTopic(topic)
 	}
-	nth := 0
-	switch {
-	case key != nil:
-		nth = int(murmur2(key)&0x7fffffff) % n
-	case n > 1:
-		s := p.sticky[topic]
-		if s == nil {
-			s = &stickiness{nth: rand.IntN(n), left: batchBytes}
-			p.sticky[topic] = s
-		}
-		if s.left <= 0 {
-			s.nth, s.left = s.nth+1+rand.IntN(n-1), batchBytes
-		}
-		s.left -= size
-		nth = s.nth % n
+	p := &partitioner{topic: topic, layout: layout, batchBytes: int64(batchBytes), accumulators: make([]atomic.Pointer[accumulator], n)}
+	p.current.Store(rand.Int64N(int64(n)))
+	p.left.Store(p.batchBytes)
+	return p, nil
+}
+
+func unknownTopic(name string) error { return fmt.Errorf("%w: topic %q", ErrUnknownPartition, name) }
+
+// choose returns which of the topic's partitions gets a record.
+func (p *partitioner) choose(m *Message) int {
+	n := len(p.accumulators)
+	if n == 1 {
+		return 0
 	}
-	tp, found := p.store.catalog.Nth(topic, nth)
-	if !found { // the topic was deleted meanwhile, and created again with fewer partitions
-		return TopicPartition{}, fmt.Errorf("%w: topic %q", ErrUnknownPartition, topic)
+	if m.Key != nil {
+		return int(murmur2(m.Key)&0x7fffffff) % n
 	}
-	return tp, nil
+	size := int64(sizeOf(m))
+	before := p.left.Add(-size) + size
+	if before <= 0 { // If two goroutines get here at once, one partition only misses its turn.
+		p.left.Store(p.batchBytes - size)
+		p.current.Add(1 + rand.Int64N(int64(n-1)))
+	}
+	return int(p.current.Load() % int64(n))
 }
 
 // murmur2 is the hash of Kafka's clients: 32 bits, with their seed.

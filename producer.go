@@ -88,12 +88,14 @@ type Producer struct {
 	joining   []TopicPartition // partitions that enlist adds to the transaction
 	joined    []*accumulator   // their accumulators
 
-	recent atomic.Pointer[accumulator] // of the last record: the next one often goes there too
+	// The next record often goes where the last one went. These two are written with mu held.
+	recent      atomic.Pointer[accumulator]
+	recentTopic atomic.Pointer[partitioner]
 
-	mu           sync.Mutex // guards the accumulators and the partitioner
+	mu           sync.Mutex // guards the next three
 	accumulators map[TopicPartition]*accumulator
 	order        []*accumulator // the same accumulators, in the order of their creation
-	partitioner  partitioner
+	partitioners map[string]*partitioner
 
 	linger atomic.Pointer[time.Timer] // nil until arm needs it
 	armed  atomic.Bool
@@ -126,7 +128,7 @@ func (s *Store) NewProducer(ctx context.Context, o ProducerOptions) (*Producer, 
 		o.Linger = defaultLinger
 	}
 	p := &Producer{store: s, o: o, created: time.Now(), accumulators: map[TopicPartition]*accumulator{}}
-	p.partitioner = partitioner{store: s, sticky: map[string]*stickiness{}}
+	p.partitioners = map[string]*partitioner{}
 	var err error
 	if p.transactional() {
 		p.identity, err = s.Transactions().InitProducerID(ctx, o.TransactionalID, txn.InitOptions{Timeout: o.TransactionTimeout, Wait: true, TwoPhase: o.TwoPhase})

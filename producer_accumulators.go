@@ -2,7 +2,6 @@ package oncelog
 
 import (
 	"context"
-	"maps"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/wait"
@@ -31,25 +30,62 @@ func (p *Producer) lockAccumulator(ctx context.Context, topic string, to *TopicP
 	}
 }
 
-// accumulator returns the accumulator for a record. It creates it if necessary.
+// accumulator returns the accumulator for a record. It takes no lock if the last record had the same topic, or with
+// to the same partition, and the accumulator exists.
 func (p *Producer) accumulator(topic string, to *TopicPartition, m *Message) (*accumulator, error) {
-	l := p.recent.Load()
-	if l != nil && to != nil && l.TopicPartition == *to {
+	if to != nil {
+		if l := p.recent.Load(); l != nil && l.TopicPartition == *to {
+			return l, nil
+		}
+		return p.accumulatorOf(*to)
+	}
+	of := p.recentTopic.Load()
+	if of == nil || of.topic != topic || of.layout != p.store.catalog.LayoutChanged() {
+		var err error
+		if of, err = p.partitionerOf(topic); err != nil {
+			return nil, err
+		}
+	}
+	nth := of.choose(m)
+	if l := of.accumulators[nth].Load(); l != nil {
 		return l, nil
 	}
+	tp, found := p.store.catalog.Nth(topic, nth)
+	if !found { // The topic was deleted meanwhile.
+		return nil, unknownTopic(topic)
+	}
+	l, err := p.accumulatorOf(tp)
+	of.accumulators[nth].Store(l)
+	return l, err
+}
+
+// partitionerOf returns the partitioner of a topic. It creates it if there is none for the present partitions.
+func (p *Producer) partitionerOf(topic string) (*partitioner, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	var tp TopicPartition
-	var err error
-	if to != nil {
-		tp = *to
-	} else if tp, err = p.partitioner.choose(topic, m.Key, sizeOf(m), p.o.BatchBytes); err != nil {
-		return nil, err
+	of := p.partitioners[topic]
+	if of == nil || of.layout != p.store.catalog.LayoutChanged() {
+		next, err := newPartitioner(p.store, topic, p.o.BatchBytes)
+		if err != nil {
+			return nil, err
+		}
+		if of != nil { // Records without a key go on filling their batch.
+			next.current.Store(of.current.Load())
+			next.left.Store(of.left.Load())
+		}
+		of = next
+		p.partitioners[topic] = of
 	}
-	if l = p.recent.Load(); l != nil && l.TopicPartition == tp {
-		return l, nil
-	}
-	if l = p.accumulators[tp]; l == nil {
+	p.recentTopic.Store(of)
+	return of, nil
+}
+
+// accumulatorOf returns the accumulator of a partition. It creates it if necessary.
+func (p *Producer) accumulatorOf(tp TopicPartition) (*accumulator, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	l := p.accumulators[tp]
+	if l == nil {
 		if _, err := p.store.writable(tp); err != nil {
 			return nil, err
 		}
@@ -102,5 +138,6 @@ func (p *Producer) removeRetired() {
 	}
 	p.order = order
 	p.recent.Store(nil)
-	maps.DeleteFunc(p.partitioner.sticky, func(topic string, _ *stickiness) bool { return p.store.catalog.Width(topic) == 0 })
+	p.partitioners = map[string]*partitioner{}
+	p.recentTopic.Store(nil)
 }

@@ -101,7 +101,9 @@ func (x *losses) sentAgain(sender goroutine.Token) {
 func (x *losses) endTransaction() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.setLocked(anyone, lossEntry{})
+	if len(x.entries) > 0 {
+		x.setLocked(anyone, lossEntry{})
+	}
 }
 
 // setLocked replaces an entry. The zero value removes it.

@@ -44,36 +44,36 @@ func TestPartitioner(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close(context.Background())
-	p := partitioner{store: s, sticky: map[string]*stickiness{}}
-	for key, want := range map[string]int32{"foobar": 1357151166 % 5, "abc": 479470107 % 5, "": 275646681 % 5} {
+	p, err := newPartitioner(s, "t", 10*recordOverhead)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for key, want := range map[string]int{"foobar": 1357151166 % 5, "abc": 479470107 % 5, "": 275646681 % 5} {
 		for range 2 {
-			if tp, err := p.choose("t", []byte(key), 10, 100); err != nil || tp != (TopicPartition{Topic: "t", Index: want}) {
-				t.Errorf("key %q goes to %v, %v, want partition %d", key, tp, err, want)
+			if got := p.choose(&Message{Key: []byte(key)}); got != want {
+				t.Errorf("key %q goes to partition %d, want %d", key, got, want)
 			}
 		}
 	}
-	runs := map[int32]int{}
-	var last int32 = -1
+	runs := map[int]int{}
+	last := -1
 	run := 0
 	for range 2000 {
-		tp, err := p.choose("t", nil, 10, 100)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if tp.Index == last {
+		nth := p.choose(&Message{})
+		if nth == last {
 			run++
 			continue
 		}
 		if last >= 0 && run != 10 {
 			t.Fatalf("%d records in a row in partition %d, want 10", run, last)
 		}
-		runs[tp.Index]++
-		last, run = tp.Index, 1
+		runs[nth]++
+		last, run = nth, 1
 	}
 	if len(runs) != 5 {
 		t.Errorf("records without a key went to partitions %v, want all 5", runs)
 	}
-	if _, err := p.choose("u", nil, 1, 1); err == nil {
+	if _, err := newPartitioner(s, "u", 1); err == nil {
 		t.Error("an unknown topic has a partition")
 	}
 }

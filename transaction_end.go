@@ -218,5 +218,4 @@ func (t *Txn) done(ctx context.Context) {
 		l.drop()
 	}
 	t.producer.losses.endTransaction()
-	t.producer.followPartitions()
 }
