@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -149,8 +150,10 @@ func (h *history) disturb() {
 	name := pick(h, topicNames...)
 	t := h.topics[name]
 	switch choice := h.rng.IntN(12); {
-	case choice < 4:
+	case choice < 2:
 		h.breakFile()
+	case choice < 4:
+		h.dropAtSync()
 	case choice < 5:
 		h.tracef("the disk is full")
 		h.disk.SetPlan(faultfs.FailFrom(0, syscall.ENOSPC, faultfs.Allocate))
@@ -186,6 +189,38 @@ func (h *history) breakFile() {
 	}
 	h.tracef("a %v of a file *%s will fail", fault.Kinds[0], suffix)
 	h.disk.SetPlan(faultfs.Plan{Faults: []faultfs.Fault{fault}})
+}
+
+// dropAtSync makes the next sync of a segment fail, as if the kernel had then dropped the pages that it could not write.
+func (h *history) dropAtSync() {
+	h.tracef("a sync of a segment will fail and drop its pages")
+	failed := false
+	h.disk.SetPlan(faultfs.Plan{Hook: func(op faultfs.Op) error {
+		if failed || op.Kind != faultfs.Sync || !strings.HasSuffix(op.Name, ".log") {
+			return nil
+		}
+		failed = true
+		return errors.Join(syscall.EIO, revertToSynced(h.mem, op.Name))
+	}})
+}
+
+// revertToSynced overwrites a file with what a power loss would leave of it, and with zeros after that.
+func revertToSynced(mem *oncelog.MemFS, name string) error {
+	f, err := mem.OpenFile(name, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	size, err := f.Size()
+	if err != nil {
+		return err
+	}
+	content := make([]byte, size)
+	if synced, err := mem.CrashClone(oncelog.CrashOptions{}).Open(name); err == nil { // It may never have been synced.
+		_, _ = synced.ReadAt(content, 0) // It may be shorter.
+	}
+	_, err = f.WriteAt(content, 0)
+	return err
 }
 
 // heal ends all faults and reopens the partitions. It reports whether the store works, which it does not after a
