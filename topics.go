@@ -24,10 +24,10 @@ type TopicConfig struct {
 	Partitions int
 	// Durability selects when an append is acknowledged. The default is the store's mode.
 	Durability Durability
-	// Cleanup selects how records are removed. By default none are.
+	// Cleanup selects how records are removed (cleanup.policy in Kafka). By default none are.
 	Cleanup Cleanup
 	// RetentionAge and RetentionBytes limit the age of records and the size of each partition, if
-	// Cleanup has CleanupDelete. By default there is no limit.
+	// Cleanup has CleanupDelete (retention.ms and retention.bytes). By default there is no limit.
 	RetentionAge   time.Duration
 	RetentionBytes int64
 	// SegmentBytes is the maximum size of a segment, and therefore of an append. The default is the
@@ -53,16 +53,16 @@ type TopicConfig struct {
 	Settings string
 
 	// TombstoneAge is how long a tombstone stays after the first compaction that keeps it, if Cleanup
-	// has CleanupCompact. The default is 24 hours.
+	// has CleanupCompact (delete.retention.ms). The default is 24 hours.
 	TombstoneAge time.Duration
-	// CompactionLagMin protects a segment from compaction while it has a record younger than this. By
-	// default no segment is protected.
+	// CompactionLagMin protects a segment from compaction while it has a record younger than this
+	// (min.compaction.lag.ms). By default no segment is protected.
 	CompactionLagMin time.Duration
 	// CompactionLagMax makes compaction due when a record is older than this, even in the active
-	// segment. By default there is no limit.
+	// segment (max.compaction.lag.ms). By default there is no limit.
 	CompactionLagMax time.Duration
 	// DirtyRatioMin makes compaction due when more than this fraction of the bytes has not been
-	// compacted yet. The default is 0.5.
+	// compacted yet (min.cleanable.dirty.ratio). The default is 0.5.
 	DirtyRatioMin float64
 
 	// Tiered uploads sealed segments to the store's bucket. The next three fields apply only with it.

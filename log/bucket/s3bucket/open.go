@@ -3,6 +3,19 @@
 //
 // It uses PutObject, GetObject, ListObjectsV2 and DeleteObject. Each call makes one attempt, because the store
 // repeats what fails. A request that makes no progress for 30 seconds fails.
+//
+// No test runs against Amazon S3. The package relies on these statements of Amazon's documentation, which the model
+// in its tests implements:
+//   - Gets and listings see every completed put and delete (user guide, data consistency model). The ownership of a
+//     prefix depends on that, and so does reading an upload back.
+//   - One put takes up to 5 GB (user guide, uploading objects). So there are no multipart uploads.
+//   - No partial object is stored, and a body that differs from Content-MD5 is refused (PutObject). So only the end
+//     of an upload is read back.
+//   - A missing key has the status 403 without s3:ListBucket (GetObject). So after a 403, a listing decides whether
+//     the object is missing.
+//   - A range beyond the end has the status 416, throttling has 503, and an expired token 400 (error responses).
+//   - Keys are in order, a page may be short, and a response with the status 200 may be invalid (ListObjectsV2). So
+//     a listing ends only when IsTruncated is false.
 package s3bucket
 
 import (

@@ -30,7 +30,8 @@ func Commands(root *cobra.Command) string {
 	p.text("These commands take a log directory: " + strings.Join(directoryCommands(root), ", ") + ".")
 	p.text("A command changes a directory only if its help says so, or if it is `serve` or `cluster detach`, and it then needs the directory for itself. " +
 		"The other commands can read a directory while a single broker or a program is using it. " +
-		"They refuse the directory of a cluster node that is running or has crashed. Stop the node cleanly first, or use a command that has `--server`.")
+		"They refuse the directory of a cluster node that is running or has crashed. Stop the node cleanly first, or use a command that has `--server`. " +
+		"The exception is `backup`, which also copies a node that has crashed. `dump` takes a log directory too, or any file in it.")
 	return p.String()
 }
 
