@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/bearer"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -98,7 +99,7 @@ func saveKeysIn(all []*listener, fsys oncelog.FS, dir string) {
 	for i, l := range withTokens(all) {
 		if l.OAuth.KeysURL != "" {
 			sum := sha256.Sum256([]byte(l.OAuth.KeysURL))
-			l.tokens.saved = bearer.SavedKeys{FS: fsys, Path: filepath.Join(dir, fmt.Sprintf("oncelog.jwks.%d.%x", i, sum[:8]))}
+			l.tokens.saved = bearer.SavedKeys{FS: fsys, Path: filepath.Join(dir, fmt.Sprintf("%s%d.%x", layout.KeysPrefix, i, sum[:8]))}
 		}
 	}
 }

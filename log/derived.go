@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"syscall"
 
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/log/internal/epochs"
@@ -140,7 +141,8 @@ func (l *Log) writeEpochs() (wrote bool, err error) {
 
 // errFilesLeftOut is the result of a Close that had no space for some derived files. The log's points are valid, but
 // the stop does not count as clean.
-var errFilesLeftOut = fmt.Errorf("%w for the indexes or the producer snapshot; all records are stored, but the log is not closed cleanly", ErrNoSpace)
+var errFilesLeftOut = fmt.Errorf("all records are stored, but the log is not closed cleanly, because its indexes or its "+
+	"producer snapshot do not fit: %w", segment.NoSpace(syscall.ENOSPC))
 
 // Stop is Close for a store that can do without a clean stop. It reports whether derived files were left out.
 func (h held) Stop(ctx context.Context) (p Points, lacksFiles bool, err error) {

@@ -42,12 +42,15 @@ func TestReference(t *testing.T) {
 	noError(t, err)
 	readme, err := reference.Replace(readInRepository(t, "README.md"), "results", results.Headlines())
 	noError(t, err)
+	formats, err := reference.FileFormats(readInRepository(t, "docs/reference/file-formats.md"))
+	noError(t, err)
 	for name, want := range map[string]string{
 		"README.md":                              readme,
 		"docs/images/benchmarks.svg":             results.Chart(),
 		"docs/reference/benchmarks.md":           results.Page(),
 		"docs/reference/broker-configuration.md": reference.BrokerConfiguration(),
 		"docs/reference/commands.md":             reference.Commands(newRootCommand()),
+		"docs/reference/file-formats.md":         formats,
 		"docs/reference/kafka-apis.md":           reference.KafkaAPIs(apiVersionsOf(t, single), apiVersionsOf(t, node)),
 		"docs/reference/metrics.md":              reference.Metrics(metrics),
 		"docs/reference/topic-configuration.md":  reference.TopicConfiguration(),

@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/logscan/verify"
 	"github.com/oncelog/oncelog/internal/partition/segment"
@@ -32,6 +33,8 @@ type Verifier struct {
 	Found func(partition string, f storage.Finding)
 	// Unreadable is called for what cannot be checked. The check continues without it.
 	Unreadable func(path string, err error)
+	// CheckNode returns what is wrong with the node file of a cluster node, whose format a higher layer has. It may be nil.
+	CheckNode func(fsys vfs.FS, path string) error
 
 	root *datadir.Dir          // nil before ReadRoot
 	ids  map[string]identified // of topics with a checked partition
@@ -67,14 +70,14 @@ func (v *Verifier) ReadRoot() {
 	for _, f := range d.Checkpoints.Corrected {
 		v.Note(storage.SeverityDamage, f.Name, "%v; oncelog corrects that when it opens the directory, but Kafka would not", f.Err)
 	}
-	for _, name := range []string{checkpoint.RecoveryPointFile, checkpoint.LogStartFile, checkpoint.HighWatermarkFile, checkpoint.CleanerFile} {
+	for _, name := range datadir.OffsetFiles {
 		if b := d.Checkpoints.Content(name); b != nil && d.Flaws.Of(name) == nil {
 			if err := checkpoint.CheckEntries(b); err != nil {
 				v.Note(storage.SeverityWarning, name, "%v", err)
 			}
 		}
 	}
-	v.checkHints()
+	v.checkSmallFiles(d)
 	if v.root = d; d.Flaws.Of(datadir.ManifestFile) == nil {
 		v.readRecovery()
 	}
@@ -84,13 +87,25 @@ func (v *Verifier) ReadRoot() {
 	}
 }
 
-// checkHints reports damage to the files that the store treats as missing if they are damaged.
-func (v *Verifier) checkHints() {
-	if err := datadir.CheckRevision(v.FS, v.Dir); err != nil {
-		v.Note(storage.SeverityWarning, datadir.RevisionFile, "%v; an old copy of the manifest is accepted until the next startup writes the file again", err)
-	}
-	if _, err := datadir.ReadReceipt(v.FS, v.Dir); err != nil {
-		v.Note(storage.SeverityWarning, datadir.ReceiptFile, "%v; the store may continue under a new id in its bucket", err)
+// checkSmallFiles reports damage to the files at the root that have no flaw in d, because opening does not need them.
+func (v *Verifier) checkSmallFiles(d *datadir.Dir) {
+	entries, _ := v.FS.ReadDir(v.Dir) // The caller lists the directory too, and reports the error.
+	rank := func(e fs.DirEntry) int { return slices.Index(layout.Root, layout.Root.Find(e.Name())) }
+	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return rank(e) < 0 })
+	slices.SortStableFunc(entries, func(a, b fs.DirEntry) int { return rank(a) - rank(b) })
+	for _, e := range entries {
+		name := e.Name()
+		row := layout.Root.Find(name)
+		if row.Damage != layout.Tolerated || d.Flaws.Of(name) != nil {
+			continue
+		}
+		err := datadir.CheckFile(v.FS, v.Dir, name)
+		if v.CheckNode != nil && (name == layout.Node || name == layout.Detaching) {
+			err = v.CheckNode(v.FS, filepath.Join(v.Dir, name))
+		}
+		if err != nil {
+			v.Note(storage.SeverityWarning, name, "%v. %s", err, row.PlainLoss())
+		}
 	}
 }
 

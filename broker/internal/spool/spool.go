@@ -26,6 +26,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -33,7 +34,7 @@ import (
 const BlockBytes = 16 << 10
 
 // fileName is the name that the file has for a moment. If a crash leaves it, the file is empty and is used again.
-const fileName = "oncelog.spool"
+const fileName = layout.Spool
 
 // growBlocks is the number of blocks by which the file may grow before the free space is checked again.
 const growBlocks = 256

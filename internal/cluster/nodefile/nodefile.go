@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"slices"
 
@@ -84,6 +85,14 @@ func Read(fsys vfs.FS, name string) (State, error) {
 		return State{}, fmt.Errorf("%s: %w", name, err)
 	}
 	return s, nil
+}
+
+// Check returns the error of Read, unless the file is missing.
+func Check(fsys vfs.FS, name string) error {
+	if _, err := Read(fsys, name); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 func decode(b []byte) (s State, err error) {

@@ -3,12 +3,13 @@ package checkpoint
 import (
 	"strconv"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
 // LeaderEpochFile is the name of the file with the leader epochs in the directory of a
 // partition.
-const LeaderEpochFile = "leader-epoch-checkpoint"
+const LeaderEpochFile = layout.LeaderEpochs
 
 const (
 	epochEntryFields = 2

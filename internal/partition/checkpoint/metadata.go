@@ -5,12 +5,13 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
 // PartitionMetadataFile is the name of the file with the topic id in the directory of a
 // partition.
-const PartitionMetadataFile = "partition.metadata"
+const PartitionMetadataFile = layout.Metadata
 
 // topicIDChars is the length of a topic id as text.
 const topicIDChars = 22

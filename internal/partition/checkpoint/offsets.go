@@ -3,15 +3,16 @@ package checkpoint
 import (
 	"strconv"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 )
 
 // Names of the files in a log directory with one offset for each partition.
 const (
-	RecoveryPointFile   = "recovery-point-offset-checkpoint"
-	LogStartFile        = "log-start-offset-checkpoint"
-	HighWatermarkFile   = "replication-offset-checkpoint"
-	CleanerFile         = "cleaner-offset-checkpoint"
+	RecoveryPointFile   = layout.RecoveryPoints
+	LogStartFile        = layout.LogStarts
+	HighWatermarkFile   = layout.HighWatermarks
+	CleanerFile         = layout.CleanerOffsets
 	offsetEntryFields   = 3
 	offsetEntryShape    = "topic partition offset"
 	partitionNumberBits = 32

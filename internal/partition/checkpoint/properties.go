@@ -6,10 +6,11 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/internal/basics/text"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 )
 
 // MetaFile is the name of the file with the node's identity in a log directory.
-const MetaFile = "meta.properties"
+const MetaFile = layout.Meta
 
 // Meta is the identity of the node and of the directory.
 type Meta struct {

@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"encoding/json"
 	"strconv"
+
+	"github.com/oncelog/oncelog/internal/partition/layout"
 )
 
 // CleanShutdownFile is the name of the file in a log directory that marks a clean stop.
 // Its existence is the mark. A program that opens the directory removes it first, so that
 // a later crash does not count as a clean stop.
-const CleanShutdownFile = ".kafka_cleanshutdown"
+const CleanShutdownFile = layout.CleanShutdown
 
 // CleanShutdown is the content of the mark.
 type CleanShutdown struct {

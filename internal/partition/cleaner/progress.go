@@ -3,6 +3,7 @@ package cleaner
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"hash/crc32"
 	"slices"
 	"time"
@@ -82,21 +83,41 @@ func (s stored) encode() []byte {
 
 // decodeStored returns no marks and an unknown offset if b is empty, damaged or of a later version.
 func decodeStored(b []byte) stored {
+	s, _ := decodeChecked(b)
+	return s
+}
+
+// Mark records that a log was clean below an offset from a time on.
+type Mark struct{ Offset, UnixMilli int64 }
+
+// ReadProgress returns the content of the file, for tools. dropped is -1 if the file does not have it.
+func ReadProgress(b []byte) (dropped int64, marks []Mark, err error) {
+	s, isValid := decodeChecked(b)
+	if !isValid {
+		return unknown, nil, errors.New("its size, version or checksum is wrong")
+	}
+	for _, m := range s.marks {
+		marks = append(marks, Mark{m.offset, m.time})
+	}
+	return s.dropped, marks, nil
+}
+
+func decodeChecked(b []byte) (s stored, isValid bool) {
 	s, end := stored{dropped: unknown}, len(b)-4
 	if end < 1 || binary.BigEndian.Uint32(b[end:]) != crc32.ChecksumIEEE(b[:end]) {
-		return s
+		return s, false
 	}
 	marks := b[1:end]
 	switch {
 	case b[0] == progressVersion && len(marks)%markBytes == 8:
 		s.dropped, marks = int64(binary.BigEndian.Uint64(marks)), marks[8:]
 	case b[0] != 1 || len(marks)%markBytes != 0:
-		return s
+		return s, false
 	}
 	for m := range slices.Chunk(marks, markBytes) {
 		s.marks = append(s.marks, mark{int64(binary.BigEndian.Uint64(m)), int64(binary.BigEndian.Uint64(m[8:]))})
 	}
-	return s
+	return s, true
 }
 
 // load reads the file of a log. If that does not say what was dropped, all that was rewritten counts, and

@@ -13,6 +13,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -25,7 +26,7 @@ import (
 //	orders 0 yb2Xk0nRQ1eWmP3sT7uVgA 4 1500 3 0
 //
 // A line has topic, partition, topic id, and Epoch, Start, After and Need of its Entry.
-const File = "oncelog.epochs"
+const File = layout.Epochs
 
 const (
 	version    = "1"

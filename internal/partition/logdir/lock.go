@@ -8,11 +8,12 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // LockName is the name of the lock file in the directory of a log.
-const LockName = "oncelog.lock"
+const LockName = layout.LogLock
 
 // Lock is the lock on the directory of a log.
 type Lock struct {

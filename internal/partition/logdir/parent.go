@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/storage"
@@ -14,9 +15,9 @@ import (
 
 // Names of the files at the root of a data directory that concern a log on its own.
 const (
-	ManifestName  = "oncelog.manifest"
-	NodeName      = "oncelog.node"
-	StoreLockName = ".lock"
+	ManifestName  = layout.Manifest
+	NodeName      = layout.Node
+	StoreLockName = layout.Lock
 )
 
 // checkpointBytesMax is enough for the checkpoint files of some million partitions.

@@ -9,12 +9,13 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
 // PointsName is the name of the file with the points in the directory of a log.
-const PointsName = "oncelog.points"
+const PointsName = layout.LogPoints
 
 // Points is the content of that file.
 type Points struct {

@@ -8,11 +8,12 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // SpareName is the name of the file that reserves space in the directory of a log. Its content has no meaning.
-const SpareName = "oncelog.spare"
+const SpareName = layout.LogSpare
 
 // The file takes a sixteenth of the disk, within these limits.
 const (

@@ -5,6 +5,7 @@ import (
 	"math"
 	"path/filepath"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
@@ -21,7 +22,7 @@ const (
 
 // KeptPrefix is the start of the name of the directory, inside that of a partition, in which a
 // repair saves what it replaces or removes. The time in ms follows.
-const KeptPrefix = "oncelog.repair."
+const KeptPrefix = layout.RepairPrefix
 
 // Source describes a partition at rest: where it is, and what files outside of its directory say
 // about it. Package datadir makes it for the partitions of a data directory.

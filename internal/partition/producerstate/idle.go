@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"errors"
 	"math"
 	"slices"
 
@@ -104,6 +105,24 @@ func idleRecords(file []byte, logEnd int64) ([]byte, bool) {
 	}
 	end := int64(binary.BigEndian.Uint64(file[1:]))
 	return body[idleHeaderSize:], end <= logEnd
+}
+
+// IdleTime is a record of the file.
+type IdleTime struct {
+	ProducerID int64
+	Millis     int64
+}
+
+// ReadIdle returns the records of a file, for tools.
+func ReadIdle(file []byte) (times []IdleTime, err error) {
+	records, isValid := idleRecords(file, math.MaxInt64)
+	if !isValid {
+		return nil, errors.New("its size, version or checksum is wrong")
+	}
+	for record := range slices.Chunk(records, idleRecordSize) {
+		times = append(times, IdleTime{int64(binary.BigEndian.Uint64(record)), int64(binary.BigEndian.Uint64(record[snapshotEntrySize:]))})
+	}
+	return times, nil
 }
 
 // RestoreIdle gives the producers of a table that was just loaded their idle times from a file. Producers that the

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"github.com/oncelog/oncelog/internal/partition/layout"
 )
 
 // Kind is the kind of a file in a partition directory.
@@ -36,18 +38,18 @@ var suffixNames = [suffixes]string{"", ".deleted", ".cleaned", ".swap"}
 // PreparedName is the name of the file for the next segment. It is created, allocated and
 // synced in advance, so that a roll only renames it. Kafka ignores the name. A clean
 // close removes the file, and opening removes one that remained after a crash.
-const PreparedName = "oncelog.next"
+const PreparedName = layout.Next
 
 // RewrittenName is the name of the file with the offset below which oncelog's cleaner may have
 // replaced segments. Kafka ignores the name.
-const RewrittenName = "oncelog.compacted"
+const RewrittenName = layout.Compacted
 
 // ProgressName is the name of the file in which a node of a cluster records when it had cleaned a log
 // how far. Its loss only delays the removal of tombstones.
-const ProgressName = "oncelog.cleaned"
+const ProgressName = layout.Cleaned
 
 // IdleName is the name of the file with the idle times of producers. Its loss only delays their expiry.
-const IdleName = "oncelog.idle"
+const IdleName = layout.Idle
 
 // tempSuffix is the suffix of a file that is being written and will be renamed.
 const tempSuffix = ".tmp"

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"path/filepath"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/wal/buffer"
 	"github.com/oncelog/oncelog/internal/partition/wal/journal"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -17,7 +18,7 @@ const (
 	BufferFile  = buffer.FileName // the mapped file
 	// RecoveredFile is the name that the mapped file gets once it has nothing to recover. If
 	// it exists, State.Mapped is true although there is no BufferFile.
-	RecoveredFile = BufferFile + ".recovered"
+	RecoveredFile = layout.TailRecovered
 )
 
 // IsSetAside reports whether there is a RecoveredFile.
@@ -45,8 +46,10 @@ func Remove(fsys vfs.FS, dir string, s State) error {
 // RemoveUnused removes files that are not in use, and unfinished ones. They exist if the
 // process ended while it created or removed them, and nothing in them is needed.
 func RemoveUnused(fsys vfs.FS, dir string, s State) error {
-	const incomplete = ".tmp"
-	names := []string{JournalFile + incomplete, BufferFile + incomplete, RescueFile + incomplete}
+	var names []string
+	for _, name := range layout.WriteAhead() {
+		names = append(names, name+layout.TempSuffix)
+	}
 	if !s.Journal {
 		names = append(names, JournalFile)
 	}

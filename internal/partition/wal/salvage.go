@@ -107,7 +107,17 @@ func (v *salvager) mapped() error {
 		return err
 	case err != nil:
 		v.found(BufferFile, err.Error(), fmt.Sprintf("%d slots are whole and are used; what only the others held is lost", len(slots)))
+	case v.isOtherMappedFile():
+		v.found(BufferFile, ErrMappedMissing.Error()+"; what lies there is of another one", "the logs end where their segments do")
+		return nil
 	}
 	v.r.addSlots(slots)
 	return nil
+}
+
+// isOtherMappedFile reports whether the mapped file is not the one that is in use, as an older copy is not.
+func (v *salvager) isOtherMappedFile() bool {
+	store := v.state.Store
+	of, err := buffer.ReadStore(v.fs, v.dir)
+	return err == nil && v.state.Mapped && store != [16]byte{} && of != [8]byte(store[:8])
 }

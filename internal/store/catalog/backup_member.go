@@ -5,9 +5,9 @@ import (
 	"errors"
 	"io/fs"
 	"path/filepath"
-	"slices"
 	"strings"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -35,15 +35,13 @@ func copyMemberFiles(ctx context.Context, fsys vfs.FS, from, to string) error {
 		name := e.Name()
 		old, copied := filepath.Join(from, name), filepath.Join(to, name)
 		_, notPartition := topic.ParseDir(name)
-		skipped := slices.Contains([]string{datadir.ManifestFile, datadir.LockFile, ReserveFile}, name) ||
-			strings.HasSuffix(name, ".tmp") || strings.HasSuffix(name, datadir.KeptSuffix)
+		known := layout.Root.Find(name)
+		skipped := name == datadir.ManifestFile || known.Backup == layout.Omitted || strings.HasSuffix(name, layout.TempSuffix)
 		switch {
 		case skipped:
 		case e.Type().IsRegular():
 			err = vfs.Copy(datadir.Copying(fsys, old), old, copied)
-		case name == datadir.RaftDir || name == datadir.ReplacedDir: // they may have hashes of passwords
-			_, err = copyTree(ctx, vfs.Private(fsys), old, copied)
-		case notPartition == nil || datadir.IsReplaced(name):
+		case known.Keeper == layout.ByNode || notPartition == nil || datadir.IsReplaced(name):
 			_, err = copyTree(ctx, datadir.Copying(fsys, old), old, copied)
 		}
 		if err != nil {

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
-	"github.com/oncelog/oncelog/internal/partition/leaderepoch"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/store/datadir"
@@ -17,11 +17,11 @@ import (
 	"github.com/oncelog/oncelog/log"
 )
 
-// writtenAnew lists the files at the root that are not copied: the copy gets its own.
-var writtenAnew = []string{
-	datadir.ManifestFile, datadir.LockFile, checkpoint.CleanShutdownFile, checkpoint.RecoveryPointFile, checkpoint.LogStartFile, checkpoint.HighWatermarkFile,
-	wal.JournalFile, wal.RescueFile, wal.BufferFile, ReserveFile, leaderepoch.File,
-	datadir.RefusedFile, datadir.AppliedFile, datadir.NodeFile, VerifiedFile, checkpoint.CleanerFile, datadir.ReceiptFile, datadir.RevisionFile,
+// isCopied reports whether the backup of an open store copies a file at the root as it is. That includes the files of
+// other programs.
+func isCopied(name string) bool {
+	way := layout.Root.Find(name).Backup
+	return way != layout.Written && way != layout.Omitted && !strings.HasSuffix(name, layout.TempSuffix)
 }
 
 // writeRoot writes the files at the root, the clean mark last.
@@ -80,9 +80,9 @@ func (b *backup) copyForeign(ctx context.Context, checkpoints *datadir.Checkpoin
 		from, to := filepath.Join(b.c.dir, name), filepath.Join(b.partial, name)
 		p, future := datadir.ParseFuture(name)
 		switch {
-		case e.IsDir() && (future || name == (topic.Partition{Topic: topic.ClusterMetadata}).String()):
+		case e.IsDir() && (future || layout.Root.Find(name).Backup == layout.Copied):
 			_, err = copyTree(ctx, datadir.Copying(b.fs, from), from, to)
-		case e.Type().IsRegular() && !slices.Contains(writtenAnew, name) && !strings.HasSuffix(name, ".tmp") && !strings.HasSuffix(name, ".kept"):
+		case e.Type().IsRegular() && isCopied(name):
 			err = vfs.Copy(datadir.Copying(b.fs, from), from, to)
 		}
 		if err != nil {

@@ -7,25 +7,16 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 
-	"github.com/oncelog/oncelog/internal/partition/checkpoint"
-	"github.com/oncelog/oncelog/internal/partition/leaderepoch"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/topic"
-	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/store/kraft"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // This file decides which existing directories a copy may fill, and which of their entries belong to a store.
-
-// runFiles are the files at the root that a store may leave even if it never had a topic.
-var runFiles = []string{
-	datadir.ManifestFile, datadir.CleanerMarkFile, datadir.RefusedFile, datadir.ReceivingFile, ClockFile, BootFile, ReserveFile, VerifiedFile, leaderepoch.File, wal.JournalFile, wal.BufferFile,
-	checkpoint.CleanShutdownFile, checkpoint.RecoveryPointFile, checkpoint.LogStartFile, checkpoint.HighWatermarkFile, checkpoint.CleanerFile, datadir.RevisionFile,
-}
 
 // hasData reports whether an entry at the root has records, or the identity of a node.
 func hasData(fsys vfs.FS, dir string, e fs.DirEntry) bool {
@@ -34,18 +25,12 @@ func hasData(fsys vfs.FS, dir string, e fs.DirEntry) bool {
 		return p.Look(fsys, filepath.Join(dir, e.Name())) != nil || !p.Unrelated
 	}
 	_, future := datadir.ParseFuture(e.Name())
-	return (future && e.IsDir()) || slices.Contains(dataEntries, e.Name()) || datadir.IsReplaced(e.Name())
+	return (future && e.IsDir()) || layout.Root.Find(e.Name()).Restore == layout.Refuses || datadir.IsReplaced(e.Name())
 }
 
-// dataEntries are the entries with fixed names for which hasData reports true.
-var dataEntries = []string{
-	checkpoint.MetaFile, wal.RescueFile, datadir.AppliedFile, datadir.NodeFile, datadir.DetachingFile, datadir.RaftDir, datadir.ReplacedDir, datadir.TornFile,
-	datadir.IncomingDir, datadir.DiscardedDir,
-}
-
+// isRunFile reports whether a store may leave an entry at the root even if it never had a topic.
 func isRunFile(e fs.DirEntry) bool {
-	name := strings.TrimSuffix(e.Name(), ".tmp")
-	return slices.Contains(runFiles, name) || e.Name() == datadir.AppliedFile+".tmp"
+	return layout.Root.Find(e.Name()).Restore == layout.Removes || layout.Root.IsUnfinished(e.Name())
 }
 
 // emptyEntries are those that an empty directory can have: what file systems put on a new volume, and what a copy

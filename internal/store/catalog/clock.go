@@ -1,9 +1,7 @@
 package catalog
 
 import (
-	"encoding/json"
 	"errors"
-	"fmt"
 	"io/fs"
 	"math"
 	"path/filepath"
@@ -27,16 +25,6 @@ const clockInterval = 10 * time.Minute
 // clockSlack is how old ClockFile may be at a clean close: the clock ignores a gap of this
 // length.
 const clockSlack = time.Minute
-
-// clockVersion is the version that is written. A file of another version is ignored.
-const clockVersion = 1
-
-// lived is the content of ClockFile. Losing it costs no data, but what is old may expire at
-// once.
-type lived struct {
-	Version int          `json:"version"`
-	Spans   []clock.Span `json:"spans"`
-}
 
 // clockFile keeps ClockFile up to date with the clock for ages.
 type clockFile struct {
@@ -67,18 +55,14 @@ func (f *clockFile) read() (spans []clock.Span, saved bool) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return f.usedBefore(), false
 	}
-	var l lived
 	if err == nil {
-		err = json.Unmarshal(b, &l)
-	}
-	if err == nil && l.Version != clockVersion {
-		err = fmt.Errorf("version %d, want %d", l.Version, clockVersion)
+		spans, err = datadir.DecodeClock(b)
 	}
 	if err != nil {
 		f.report(Event{Kind: storage.EventCheckpointBad, File: path, Err: err})
 		return f.usedBefore(), false
 	}
-	return l.Spans, true
+	return spans, true
 }
 
 // usedBefore returns when Kafka or an older release last used the directory, which is when it
@@ -114,9 +98,9 @@ func (f *clockFile) saveAfterGap() {
 func (f *clockFile) save() {
 	f.spanSaved, f.savedAt = f.clock.Since(), f.clock.Now()
 	path := filepath.Join(f.dir, ClockFile)
-	b, err := json.Marshal(lived{clockVersion, f.clock.Spans()})
+	b, err := datadir.EncodeClock(f.clock.Spans())
 	if err == nil {
-		err = vfs.Replace(f.fs, path, append(b, '\n'))
+		err = vfs.Replace(f.fs, path, b)
 	}
 	if err != nil {
 		f.report(Event{Kind: storage.EventMaintenanceFailed, File: path, Err: err})

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/leaderepoch"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/tier"
@@ -228,13 +229,10 @@ func (m *Member) Detach(ctx context.Context, term int32) error {
 	if err := datadir.BeginDetach(fsys, dir); err != nil {
 		return err
 	}
-	for _, name := range []string{datadir.RaftDir, datadir.ReplacedDir} {
+	for _, name := range layout.Root.Names(func(e layout.Entry) bool { return e.Keeper == layout.ByNode && e.IsDir() }) {
 		if err := removeTree(fsys, filepath.Join(dir, name)); err != nil {
 			return err
 		}
-	}
-	if err := datadir.RemoveFile(fsys, filepath.Join(dir, VerifiedFile)); err != nil {
-		return err
 	}
 	return datadir.Detach(ctx, fsys, dir, term)
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -69,7 +70,7 @@ func (m *Member) verify(ctx context.Context, list []*partition, at *reading, pau
 
 // VerifiedFile has the time at which a member last read all its partitions, in ms since 1970. While it
 // reads them again, a second line has the topic, partition and offset at which to go on.
-const VerifiedFile = "oncelog.verified"
+const VerifiedFile = layout.Verified
 
 // It does that once a week, since no client reads the segments of a follower, and slowly.
 const (

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -18,11 +19,11 @@ import (
 
 // ReserveFile is the file that reserves space for the operations that free a full device. Its
 // contents have no meaning.
-const ReserveFile = "oncelog.reserve"
+const ReserveFile = layout.Reserve
 
 // parkedReserveFile is the name of the reserve while the store starts or stops, and after a stop on a full disk.
 // ReserveFile itself shows that the store was serving; see startup.hadServed.
-const parkedReserveFile = ReserveFile + ".tmp"
+const parkedReserveFile = ReserveFile + layout.TempSuffix
 
 // Limits of the size of the reserve, which is half of the journal's unless the files at the root need more. A rename
 // on a full btrfs failed with half a megabyte free.
@@ -345,8 +346,8 @@ func (r *reserve) advice(journalBytes int64) string {
 		need += journalBytes
 	}
 	const mib = 1 << 20
-	return fmt.Sprintf(". Free at least %d MiB outside the data directory, or enlarge the disk. Do not delete the directory's .log "+
-		"files, checkpoints or oncelog.* files, because they hold acknowledged records. Once the store runs, it can delete topics", (need+mib-1)/mib)
+	return fmt.Sprintf(". Free at least %d MiB outside the data directory, or enlarge the disk. Do not delete any .log file, "+
+		"checkpoint or oncelog.* file, because the acknowledged records depend on them. Once the store runs, it can delete topics", (need+mib-1)/mib)
 }
 
 func ignoreMissing(err error) error {

@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -74,9 +73,9 @@ func (r *Restoration) prepare(dir string) error {
 	if r.Meta != nil {
 		write(checkpoint.MetaFile, r.Meta)
 	}
-	spans, err := json.Marshal(lived{clockVersion, r.Spans}) // the time since the cut expires no offsets
+	spans, err := datadir.EncodeClock(r.Spans) // the time since the cut expires no offsets
 	errs.add(err)
-	write(ClockFile, append(spans, '\n'))
+	write(ClockFile, spans)
 	return errs.join()
 }
 

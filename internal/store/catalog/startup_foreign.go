@@ -6,8 +6,8 @@ import (
 	"io/fs"
 	"path/filepath"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/leaderepoch"
-	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
@@ -55,7 +55,7 @@ func (s *startup) setFilesAside() error {
 		return err
 	}
 	stamp := c.o.Log.Now().UnixMilli()
-	for _, name := range []string{wal.JournalFile, wal.RescueFile, wal.BufferFile} {
+	for _, name := range layout.WriteAhead() {
 		path := filepath.Join(c.dir, name)
 		kept := fmt.Sprintf("%s.%d%s", path, stamp, datadir.KeptSuffix)
 		err := c.fs.Rename(path, kept)

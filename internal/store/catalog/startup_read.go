@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/store/datadir"
@@ -128,9 +129,10 @@ func (s *startup) readMember(d *datadir.Dir) error {
 	return nil
 }
 
-// reportFlaws reports the damaged files of points, which count as empty unless their checksum has corrected them.
+// reportFlaws reports the damaged files at the root, which count as empty unless their checksum has corrected them. The
+// manifest has its own report.
 func (s *startup) reportFlaws(d *datadir.Dir) {
-	for _, name := range []string{checkpoint.RecoveryPointFile, checkpoint.LogStartFile, checkpoint.HighWatermarkFile, datadir.AppliedFile, datadir.RefusedFile} {
+	for _, name := range layout.Root.Names(func(e layout.Entry) bool { return e.Name != layout.Manifest }) {
 		err := d.Flaws.Of(name)
 		if corrected := d.Checkpoints.Corrected.Of(name); corrected != nil {
 			err = fmt.Errorf("%w; the file is corrected", corrected)

@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"path/filepath"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -12,7 +13,7 @@ import (
 // BootFile exists if the store or one of its topics is at DurabilityOS, and has the boot of the
 // machine and the level of the store at the last opening. After a crash without a mapped file, it
 // shows whether the power failed or only the process, and which level the appends had.
-const BootFile = "oncelog.boot"
+const BootFile = layout.Boot
 
 // bootFsync ends BootFile if the store is at DurabilityFsync.
 const bootFsync = " fsync\n"

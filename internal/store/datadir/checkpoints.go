@@ -27,6 +27,9 @@ const (
 
 var checkpointNames = [checkpointFiles]string{checkpoint.RecoveryPointFile, checkpoint.LogStartFile, checkpoint.HighWatermarkFile}
 
+// OffsetFiles has the names of the files with one offset for each partition, for Checkpoints.Content.
+var OffsetFiles = append(checkpointNames[:], checkpoint.CleanerFile)
+
 // Checkpoints has the points of all partitions, which it stores in Kafka's checkpoint files.
 // It implements log.Checkpoints. Partitions that record points at the same time share one
 // rewrite of the files: the first goroutine writes everything that was set until then; the

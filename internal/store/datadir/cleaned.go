@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -15,7 +16,7 @@ import (
 
 // CleanerMarkFile exists before oncelog's cleaner writes Kafka's checkpoint. It is empty until the
 // cleaner that runs in the background has met a compacted topic in the directory.
-const CleanerMarkFile = "oncelog.cleaner"
+const CleanerMarkFile = layout.CleanerMark
 
 // cleanerMark reports what is known of CleanerMarkFile.
 func (b *Checkpoints) cleanerMark() (exists, begun bool) {

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/leaderepoch"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -51,8 +52,11 @@ func Enroll(ctx context.Context, fsys vfs.FS, dir string, cluster [16]byte, keep
 }
 
 // DropPlainFiles is the last step of Enroll: it removes the files that a member does not keep up to date.
-func DropPlainFiles(fsys vfs.FS, dir string) error {
-	for _, name := range append(checkpointNames[:], leaderepoch.File) {
+func DropPlainFiles(fsys vfs.FS, dir string) error { return removeFilesOf(fsys, dir, layout.ByPlain) }
+
+// removeFilesOf durably removes the files at the root that only one kind of directory keeps, one after the other.
+func removeFilesOf(fsys vfs.FS, dir string, keeper layout.Keeper) error {
+	for _, name := range layout.Root.Names(func(e layout.Entry) bool { return e.Keeper == keeper && !e.IsDir() }) {
 		if err := RemoveFile(fsys, filepath.Join(dir, name)); err != nil {
 			return err
 		}
@@ -162,14 +166,7 @@ func Detach(ctx context.Context, fsys vfs.FS, dir string, term int32) error {
 }
 
 // EndDetach is the last step of Detach: it removes the files of a node from a plain store.
-func EndDetach(fsys vfs.FS, dir string) error {
-	for _, name := range []string{AppliedFile, NodeFile, DetachingFile, ReceivingFile} {
-		if err := RemoveFile(fsys, filepath.Join(dir, name)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+func EndDetach(fsys vfs.FS, dir string) error { return removeFilesOf(fsys, dir, layout.ByNode) }
 
 // ClusterOf returns the cluster of which a directory is a member, or zero. It also returns the highest
 // index of an entry that the files of the member are known to contain.

@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/logdir"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
@@ -19,34 +20,15 @@ import (
 //	<topic>-<n>/                         a partition                            package log
 //	<topic>-<n>.<topic id, hex>-delete/  a deleted partition on its way out     removed if the manifest says it is ours
 //	*-delete/ *-stray/ *-future/         Kafka's pending changes                untouched
-//	__cluster_metadata-0/                Kafka's metadata log                   untouched
-//	.lock                                lock of the running process            held while open
-//	.kafka_cleanshutdown                 mark of a clean stop                   removed by Open, written last by Close
-//	recovery-point-offset-checkpoint     offsets below are on the device        read, written
-//	log-start-offset-checkpoint          log start of partitions above 0        read, written
-//	replication-offset-checkpoint        high watermarks                        read, written
-//	cleaner-offset-checkpoint            first offsets not compacted            read, written
-//	meta.properties                      identity of a Kafka node               untouched
-//	bootstrap.checkpoint                 Kafka's                                untouched
-//	oncelog.manifest                     our topics and stored configuration    read, written
-//	oncelog.revision                     shows that a manifest is an old copy   read, written
-//	oncelog.reserve                      room for what frees a full device      there while open
-//	oncelog.boot                         the boot, if a topic is at level os    read, written
-//	oncelog.clock                        when the directory was in use          read, written
-//	oncelog.cleaner                      the cleaner has begun its work here    read, written
-//	oncelog.epochs                       leader epochs that began after a loss  package leaderepoch
-//	oncelog.refused                      how unrecovered partitions were left   read, written
-//	oncelog.applied                      the points of a member of a cluster    in place of Kafka's three files
-//	oncelog.node, oncelog.raft/          a member's votes and entries           package cluster
 //
-// Anything else is left alone.
+// Package layout has the other entries. Anything else is left alone.
 const (
 	// ManifestFile has the topics and their configuration.
 	ManifestFile = logdir.ManifestName
 	// LockFile is the lock file, which Kafka uses too.
 	LockFile = logdir.StoreLockName
 	// KeptSuffix ends the names of files that were set aside, and of copies of damaged ones.
-	KeptSuffix = ".kept"
+	KeptSuffix = layout.KeptSuffix
 	// futureSuffix ends Kafka's names of directories that a replica is being moved to.
 	futureSuffix = "-future"
 	// RootFileMax limits how much is read of a file at the root; it is enough for some million
@@ -129,7 +111,7 @@ func (d *PartitionDir) Look(fsys vfs.FS, path string) error {
 		// The .log file is created first: a directory that has an index or a snapshot but no
 		// .log has lost it.
 		d.Segments = d.Segments || ok && !e.IsDir() && (n.Suffix == segment.SuffixNone || n.Kind == segment.KindLog && n.Suffix == segment.SuffixSwap)
-		known := ok || IsPartitionFile(strings.TrimSuffix(e.Name(), ".tmp")) || e.Name() == segment.PreparedName || strings.HasSuffix(e.Name(), ".cut") || e.Name() == "lost+found"
+		known := ok || IsPartitionFile(strings.TrimSuffix(e.Name(), layout.TempSuffix)) || layout.Partition.Find(e.Name()).Form != 0 || e.Name() == "lost+found"
 		d.Unrelated = d.Unrelated || !known
 	}
 	d.Unrelated = d.Unrelated && !d.Segments
@@ -144,8 +126,7 @@ const offsetDigits = 20
 func IsPartitionFile(name string) bool {
 	_, ok := segment.ParseName(name)
 	ok = ok && strings.IndexByte(name, '.') == offsetDigits // others, such as 20260101.log, may belong to other programs
-	isOfOwnLog := name == logdir.PointsName || name == logdir.LockName || name == logdir.SpareName
-	return ok || isOfOwnLog || name == checkpoint.PartitionMetadataFile || name == checkpoint.LeaderEpochFile || name == segment.RewrittenName || name == segment.ProgressName || name == segment.IdleName
+	return ok || layout.Partition.Has(name)
 }
 
 // RemoveFile removes a file of the data directory durably, if there is one.

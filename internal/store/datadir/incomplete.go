@@ -4,6 +4,7 @@ import (
 	"errors"
 	"path/filepath"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -23,7 +24,7 @@ func MarkIncomplete(fsys vfs.FS, dir string) error {
 
 // ReceivingFile is an empty file that marks the incomplete backup of a running node. Such a backup is written as a
 // member of the cluster, which needs a real manifest. EndDetach removes the file.
-const ReceivingFile = "oncelog.receiving"
+const ReceivingFile = layout.Receiving
 
 // MarkReceiving replaces the mark of MarkIncomplete with ReceivingFile.
 func MarkReceiving(fsys vfs.FS, dir string) error {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -411,7 +412,7 @@ func readManifestFile(fsys vfs.FS, dir string) (*Manifest, error) {
 // checkMissingManifest returns an error if a directory without manifest has files that need
 // one.
 func checkMissingManifest(fsys vfs.FS, dir string) error {
-	for _, name := range []string{wal.JournalFile, wal.RescueFile, wal.BufferFile} {
+	for _, name := range layout.WriteAhead() {
 		_, err := fsys.Stat(filepath.Join(dir, name))
 		if err == nil {
 			return &storage.ManifestError{File: filepath.Join(dir, ManifestFile), Reason: "it is gone, and " + name +

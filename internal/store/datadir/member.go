@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/text"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/logdir"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -17,14 +18,14 @@ import (
 
 // The files of a member of a cluster.
 const (
-	AppliedFile = "oncelog.applied"  // see Applied
-	NodeFile    = logdir.NodeName    // term, vote and members; written before the directory becomes a member
-	RaftDir     = "oncelog.raft"     // the entries
-	IncomingDir = "oncelog.incoming" // a partition that is being copied from another node
-	ReplacedDir = "oncelog.replaced" // the state that a copy replaces, until the copy is complete; see Transit
+	AppliedFile = layout.Applied  // see Applied
+	NodeFile    = logdir.NodeName // term, vote and members; written before the directory becomes a member
+	RaftDir     = layout.Raft     // the entries
+	IncomingDir = layout.Incoming // a partition that is being copied from another node
+	ReplacedDir = layout.Replaced // the state that a copy replaces, until the copy is complete; see Transit
 
-	DiscardedDir  = "oncelog.discarded"     // a replaced partition, until it is removed
-	DetachingFile = NodeFile + ".detaching" // NodeFile during a detach
+	DiscardedDir  = layout.Discarded // a replaced partition, until it is removed
+	DetachingFile = layout.Detaching // NodeFile during a detach
 )
 
 // ErrMember: the directory is that of a member of a cluster, and is used as a plain store.

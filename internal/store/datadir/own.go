@@ -5,13 +5,11 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/kraft"
 	"github.com/oncelog/oncelog/log/storage"
 )
-
-// ClockFile has the times in which a store was open. It remains if the manifest is lost.
-const ClockFile = "oncelog.clock"
 
 // isOwn determines Dir.Own from the entries of the directory and its partitions.
 //
@@ -23,7 +21,7 @@ func (d *Dir) isOwn(entries []fs.DirEntry, dirs []PartitionDir) bool {
 	}
 	m := d.Manifest
 	hadStore := hasOneOf(ManifestFile, ClockFile, topic.Partition{Topic: storage.TierState}.String())
-	hasKafkaFiles := hasOneOf(checkpoint.MetaFile, bootstrapFile, kraft.Dir) || d.Checkpoints.kafka || d.hasMetadataDir
+	hasKafkaFiles := hasOneOf(checkpoint.MetaFile, layout.Bootstrap, kraft.Dir) || d.Checkpoints.kafka || d.hasMetadataDir
 	hasArrived := m.Properties[kraft.StateProperty] != ""
 	// The state topics that a store creates have one partition.
 	hasKafkaState := slices.ContainsFunc(dirs, func(p PartitionDir) bool { return p.Partition.Internal() && p.Partition.Index > 0 }) ||

@@ -7,11 +7,12 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // ReceiptFile names the newest restore point of which the directory has lost nothing.
-const ReceiptFile = "oncelog.point"
+const ReceiptFile = layout.Receipt
 
 // Receipt is the content of ReceiptFile.
 type Receipt struct {

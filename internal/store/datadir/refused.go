@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/leaderepoch"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -20,7 +21,7 @@ import (
 //	oncelog refused 1
 //	<topic> <partition> <topic id, hex> <recovery point> <end> [<flag> ...]
 //	<xxHash64 of the lines before, hex>
-const RefusedFile = "oncelog.refused"
+const RefusedFile = layout.Refused
 
 const refusedHead = "oncelog refused 1"
 

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/store/kraft"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/storage"
@@ -25,7 +26,7 @@ import (
 // A cluster node needs neither, because its manifest has the index of a Raft entry.
 const (
 	// RevisionFile has the highest revision that the manifest has had.
-	RevisionFile = "oncelog.revision"
+	RevisionFile = layout.Revision
 	// RevisionProperty is the property of the manifest that has its revision.
 	RevisionProperty = "manifest.revision"
 )

@@ -5,13 +5,14 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // TornFile exists in a detached store whose partitions may not be as of one instant, so that transactions may be
 // incomplete. Each line says what is missing. The records do not show that, so the file stays until the operator
 // removes it.
-const TornFile = "oncelog.torn"
+const TornFile = layout.Torn
 
 // ReadTorn returns the lines of TornFile, or nil if there is none.
 func ReadTorn(fsys vfs.FS, dir string) ([]string, error) {

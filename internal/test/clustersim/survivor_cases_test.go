@@ -182,7 +182,7 @@ func TestSurvivor_LeftByEarlierRelease(t *testing.T) {
 		w.must(err)
 		state.StoreTracked = false
 		w.must(nodefile.Save(away.files, name, state))
-		w.must(away.files.Rename(path.Join(dir, datadir.ReplacedDir), path.Join(dir, "removed")))
+		w.must(away.files.Rename(path.Join(dir, datadir.ReplacedDir), path.Join(dir, "removed"+datadir.KeptSuffix)))
 		d := datadir.Read(away.files, dir, "")
 		d.Checkpoints.SetApplied(0, true) // as if no topic had changed
 		w.must(d.Checkpoints.Write(ctx, false))

@@ -68,6 +68,9 @@ func CheckImage(mem *vfs.Mem, dir string, now time.Time, seed uint64, healthy bo
 	if _, err := mem.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+	if err := checkNames(mem, dir); err != nil {
+		return err
+	}
 	d := Directory(mem, dir, now)
 	if healthy {
 		if err := d.Sound(); err != nil {

@@ -13,12 +13,13 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // FileName is the name of Kafka's file of leader epochs.
-const FileName = "leader-epoch-checkpoint"
+const FileName = layout.LeaderEpochs
 
 // Cache has the leader epochs and the offsets at which they began, both strictly
 // increasing. They can be rebuilt from the batches, except for epochs that began without a

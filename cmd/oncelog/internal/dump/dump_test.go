@@ -60,6 +60,7 @@ func TestDump_ContinuesAfterError(t *testing.T) {
 		"data/t-2/00000000000000000000.log":          nil,
 		"data/no-partition/readme":                   nil,
 		"data/t-0/00000000000000000000.log.4711.cut": nil,
+		"data/t-0/notes":                             nil,
 	}
 	mem := vfs.NewMem()
 	for _, dir := range []string{"data", "data/t-0", "data/t-1", "data/t-2", "data/no-partition"} {
@@ -88,7 +89,8 @@ func TestDump_ContinuesAfterError(t *testing.T) {
 	for _, want := range []string{
 		"data/meta.properties\n", "data/t-0/leader-epoch-checkpoint\n",
 		"data/t-0/00000000000000000001.log\nSKIPPED\nit is gone: the directory is in use\n",
-		"data/t-0/00000000000000000000.log.4711.cut\nSKIPPED\nnone of the files",
+		"data/t-0/00000000000000000000.log.4711.cut\nPURPOSE",
+		"data/t-0/notes\nSKIPPED\nnone of the files",
 	} {
 		if !strings.Contains(stdout, want) {
 			t.Errorf("output lacks %q:\n%s", want, stdout)

@@ -6,9 +6,8 @@ const dumpHelp = `Print the contents of the files in a log directory. PATH can b
 
   - a segment (.log) under any name, such as one from a remote store
   - an index (.index, .timeindex, .txnindex) or a producer snapshot (.snapshot)
-  - a checkpoint file, leader-epoch-checkpoint, partition.metadata,
-    meta.properties or .kafka_cleanshutdown
-  - oncelog.manifest, oncelog.journal, oncelog.rescue or oncelog.tail
+  - any other file that Kafka or oncelog keeps in a log directory, such as a
+    checkpoint file, oncelog.manifest, oncelog.journal or oncelog.tail
   - a partition's directory or a log directory, to print all files in it
 
 A segment is printed as recovery would leave it. This includes batches that are

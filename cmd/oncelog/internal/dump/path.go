@@ -14,16 +14,15 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/offline"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 )
 
-// knownFiles lists the files that dump can print, for error messages.
-const knownFiles = "a .log, .index, .timeindex, .txnindex or .snapshot file, an offset checkpoint, " +
-	"leader-epoch-checkpoint, partition.metadata, meta.properties, .kafka_cleanshutdown, oncelog.manifest, oncelog.journal, " +
-	"oncelog.rescue, oncelog.tail, or a directory of them"
+// knownFiles describes the files that dump can print, for error messages.
+const knownFiles = "a .log, .index, .timeindex, .txnindex or .snapshot file, another file of a log directory, or a directory of them"
 
 // fileDumper returns the method that prints a file of that name, or nil for an unknown file.
 func (d *dumper) fileDumper(name string) func(path string) error {
@@ -46,6 +45,9 @@ func (d *dumper) fileDumper(name string) func(path string) error {
 		return d.rescueFile
 	case wal.BufferFile:
 		return d.tailFile
+	}
+	if row := rowOf(name); row.Form != 0 && !row.IsDir() {
+		return d.listedFile
 	}
 	n, ok := segmentName(name)
 	if !ok {
@@ -76,15 +78,17 @@ func (d *dumper) path(path string) error {
 		return d.directory(path)
 	}
 	show := d.fileDumper(filepath.Base(path))
-	if show == nil {
+	if show == nil || rowOf(filepath.Base(path)).Holds == layout.Nothing { // A cut or Kafka's bootstrap file has batches.
 		batches, err := d.holdsBatches(path)
 		if err != nil {
 			return err
 		}
-		if !batches {
-			return fmt.Errorf("dump does not know files with the name of %s, and it has no record batches; want %s", path, knownFiles)
+		if batches {
+			show = d.log
 		}
-		show = d.log
+	}
+	if show == nil {
+		return fmt.Errorf("dump does not know files with the name of %s, and it has no record batches; want %s", path, knownFiles)
 	}
 	absolute, err := filepath.Abs(path)
 	if err != nil {
@@ -139,7 +143,7 @@ func (d *dumper) directory(path string) error {
 		return d.partition(path, filepath.Base(absolute), entries)
 	}
 	known := logs || slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
-		return d.isPartition(filepath.Join(path, e.Name()), e) || !e.IsDir() && d.fileDumper(e.Name()) != nil
+		return d.isPartition(filepath.Join(path, e.Name()), e) || !e.IsDir() && d.fileDumper(e.Name()) != nil && rowOf(e.Name()).Holds != layout.Nothing
 	})
 	if !known {
 		return fmt.Errorf("%s is not a log directory: it has no partition (a directory topic-number) and no file that dump knows; want %s", path, knownFiles)

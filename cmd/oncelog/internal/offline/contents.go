@@ -12,7 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/cluster/node"
-	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/datadir"
@@ -31,10 +31,10 @@ type Contents struct {
 	member     error             // it belongs to a node of a cluster, whose log may have records that the partitions lack
 }
 
-// rootFiles are the files that exist only at the root of log directories.
-var rootFiles = []string{
-	checkpoint.CleanShutdownFile, checkpoint.MetaFile, checkpoint.RecoveryPointFile, checkpoint.LogStartFile,
-	checkpoint.HighWatermarkFile, checkpoint.CleanerFile, datadir.ManifestFile, datadir.NodeFile,
+// isRootFile reports whether a file shows that its directory is a log directory. Files without content that a store
+// reads do not, because any directory may have a lock.
+func isRootFile(name string) bool {
+	return layout.Root.Has(name) && layout.Root.Find(name).Holds != layout.Nothing
 }
 
 // pendingSuffixes are suffixes of directories that Kafka will remove, claim, or move to another
@@ -55,8 +55,8 @@ func ListContents(fsys vfs.FS, dir string) (*Contents, error) {
 		name := e.Name()
 		if !IsDirectory(fsys, dir, e) {
 			_, ours := segment.ParseName(name)
-			c.files = c.files || ours || name == checkpoint.LeaderEpochFile || name == checkpoint.PartitionMetadataFile
-			c.RootFiles = c.RootFiles || slices.Contains(rootFiles, name)
+			c.files = c.files || ours || layout.Partition.Has(name)
+			c.RootFiles = c.RootFiles || isRootFile(name)
 			continue
 		}
 		tp, err := topic.ParseDir(name)
@@ -112,7 +112,7 @@ func IsLogDirectory(fsys vfs.FS, dir string) bool {
 			return false
 		}
 		_, err := topic.ParseDir(e.Name())
-		found = found || slices.Contains(rootFiles, e.Name()) || err == nil && IsDirectory(fsys, dir, e)
+		found = found || isRootFile(e.Name()) || err == nil && IsDirectory(fsys, dir, e)
 	}
 	return found
 }

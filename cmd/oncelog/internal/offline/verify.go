@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/bucketurl"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/cluster/nodefile"
 	"github.com/oncelog/oncelog/internal/fsck"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -182,7 +183,7 @@ func (v *verification) logDirectory(ctx context.Context, dir string, c *Contents
 
 // verifier returns the Verifier of a log directory.
 func (v *verification) verifier(dir string) *fsck.Verifier {
-	return &fsck.Verifier{FS: v.fs, Dir: dir, Found: v.found, Unreadable: func(path string, err error) {
+	return &fsck.Verifier{FS: v.fs, Dir: dir, Found: v.found, CheckNode: nodefile.Check, Unreadable: func(path string, err error) {
 		if !errors.Is(err, oncelog.ErrNewerFormat) { // that one has its advice
 			err = ui.Unreadable(path, err)
 		}

@@ -9,8 +9,11 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/cleaner"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/logdir"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
+	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/storage"
@@ -29,6 +32,9 @@ func (v *verifier) readFiles() error {
 		}
 		if text != "" {
 			v.addFinding(finding(storage.SeverityNote, storage.FindingFile, filepath.Join(v.src.Dir, e.Name()), -1, -1, text))
+		}
+		if err := CheckFile(v.src.FS, v.src.Dir, e.Name()); err != nil {
+			v.addFileFlaw(e.Name(), err)
 		}
 	}
 	if err := v.readEpochs(); err != nil {
@@ -52,6 +58,39 @@ func (v *verifier) readFiles() error {
 	return err
 }
 
+// addFileFlaw reports a small file that the log can do without.
+func (v *verifier) addFileFlaw(name string, err error) {
+	row, severity := layout.Partition.Find(name), storage.SeverityWarning
+	if row.Holds == layout.Derived { // Such a file may never be synced, so a power loss explains its damage.
+		severity = storage.SeverityNote
+	}
+	v.addFinding(finding(severity, storage.FindingFile, filepath.Join(v.src.Dir, name), -1, -1, fmt.Sprintf("%v. %s", err, row.PlainLoss())))
+}
+
+// CheckFile returns what is wrong with one of oncelog's small files in the directory of a partition, or why it cannot
+// be read. It returns nil for a missing file, and for one that it has no check for.
+func CheckFile(fsys vfs.FS, dir, name string) (err error) {
+	var content []byte
+	switch path := filepath.Join(dir, name); name {
+	case layout.Compacted:
+		_, err = logscan.ReadRewritten(fsys, dir)
+	case layout.LogPoints:
+		_, err = logdir.ReadPoints(fsys, dir)
+	case layout.Idle:
+		if content, err = vfs.ReadFile(fsys, path, logscan.SnapshotMax); err == nil {
+			_, err = producerstate.ReadIdle(content)
+		}
+	case layout.Cleaned:
+		if content, err = vfs.ReadFile(fsys, path, cleaner.ProgressBytesMax); err == nil {
+			_, _, err = cleaner.ReadProgress(content)
+		}
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
 func (v *verifier) hasSegment(base int64) bool {
 	return slices.ContainsFunc(v.walk.Listing.Segments, func(f segment.SegmentFiles) bool { return f.Base == base })
 }
@@ -70,11 +109,9 @@ func fileText(e fs.DirEntry) string {
 		return "part of an unfinished compaction; opening the log completes or undoes it"
 	case ours && parsed.Suffix != segment.SuffixNone, name == segment.PreparedName:
 		return "left over; opening the log removes it"
-	case ours, name == segment.RewrittenName, name == segment.ProgressName, name == segment.IdleName, name == checkpoint.LeaderEpochFile, name == checkpoint.PartitionMetadataFile:
+	case ours, layout.Partition.Has(name):
 		return ""
-	case name == logdir.PointsName, name == logdir.LockName, name == logdir.SpareName:
-		return ""
-	case name == logdir.PointsName+".tmp", name == segment.RewrittenName+".tmp", name == segment.ProgressName+".tmp", name == segment.IdleName+".tmp", name == checkpoint.LeaderEpochFile+".tmp", name == checkpoint.PartitionMetadataFile+".tmp", strings.HasSuffix(name, "index.tmp"), strings.HasSuffix(name, ".snapshot.tmp"):
+	case layout.Partition.IsUnfinished(name), strings.HasSuffix(name, "index.tmp"), strings.HasSuffix(name, ".snapshot.tmp"):
 		return "an unfinished write; it is never read"
 	case unacked:
 		return "a temporary copy of appends that a crash interrupted"

@@ -6,10 +6,12 @@ import (
 	"math"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/oncelog/oncelog/internal/partition/layout"
 )
 
 // FileName is the name of the file of Slots.
-const FileName = "oncelog.tail"
+const FileName = layout.Tail
 
 // version is the format that this package reads and writes.
 const version = 1

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -15,8 +16,8 @@ import (
 // store. A file with one of these names and the suffix ".tmp" is an unfinished one, and is
 // ignored.
 const (
-	Name       = "oncelog.journal"
-	RescueName = "oncelog.rescue"
+	Name       = layout.Journal
+	RescueName = layout.Rescue
 	tempSuffix = ".tmp"
 )
 
