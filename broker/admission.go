@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/netip"
 	"strings"
+
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // errClosing is returned for a connection that arrives while the broker stops.
@@ -13,6 +15,7 @@ var errClosing = errors.New("the broker stops")
 // add counts a connection, or returns why it is not served.
 func (b *Broker) add(c *conn) error {
 	ofHost, limited := b.options.connectionsOf(c.host)
+	most := b.role().level(refusal.Connections).fullAt
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch ofListener := c.listener.ConnectionsMax; {
@@ -22,10 +25,11 @@ func (b *Broker) add(c *conn) error {
 		return fmt.Errorf("its host may have %d connections (max.connections.per.ip)", ofHost)
 	case ofListener > 0 && c.listener.conns >= ofListener:
 		return fmt.Errorf("the listener may have %d connections (max.connections)", ofListener)
-	case len(b.conns) >= b.options.ConnectionsMax:
-		return fmt.Errorf("the broker may have %d connections (max.connections)", b.options.ConnectionsMax)
+	case int64(len(b.conns)) >= most:
+		return fmt.Errorf("the broker may have %d connections (max.connections); %s", most, refusal.Connections.Remedy())
 	}
 	b.conns[c] = struct{}{}
+	b.connections.Store(int64(len(b.conns)))
 	b.hosts[c.host]++
 	c.listener.conns++
 	return nil
@@ -35,6 +39,7 @@ func (b *Broker) remove(c *conn) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	delete(b.conns, c)
+	b.connections.Store(int64(len(b.conns)))
 	c.listener.conns--
 	if b.hosts[c.host]--; b.hosts[c.host] == 0 {
 		delete(b.hosts, c.host)

@@ -63,6 +63,7 @@ type Broker struct {
 	kill     context.CancelFunc
 	work     sync.WaitGroup // the accept loop and all connections
 
+	connections    atomic.Int64 // len(conns)
 	refused        atomic.Int64 // connections
 	loginsRefused  atomic.Int64
 	limitRefusals  refusal.Counts

@@ -26,7 +26,8 @@
 //
 // Options.MemoryMax limits the memory of all clients together. Before a request allocates memory, it
 // is charged for its bytes, its decoded form, decompression, records and its response. It waits if
-// the limit is reached. Sessions and groups may use fixed shares of the limit.
+// the limit is reached. Groups may use a fixed share of the limit. Fetches that wait, and
+// their sessions, have an account of their own. Options.Limits bounds the state that outlives requests.
 //
 // # Users
 //
@@ -77,8 +78,8 @@ package broker
 // # Goroutines
 //
 // The broker has one goroutine for each listener, one or two for each connection, one for memory and fetch sessions,
-// one that loads the groups, and one for the keys of each listener that accepts tokens. In a cluster, it adds one that
-// follows the node's role, one that renews the lease, one that frees stuck producers for up to ten seconds after an
-// election, and one that ends overdue requests without ever touching the store.
+// one that loads the groups, one that watches the limits, and one for the keys of each listener that accepts tokens.
+// In a cluster, it adds one that follows the node's role, one that renews the lease, one that frees stuck producers for
+// up to ten seconds after an election, and one that ends overdue requests without ever touching the store.
 //
 // The reasons for the design are in broker-io.md, quotas.md and forwarding.md in docs/internals/decisions.

@@ -204,7 +204,7 @@ func TestGroup_MemoryOfOffsets(t *testing.T) {
 		t.Fatalf("%d groups of 32 kB fit into 64 MiB", n)
 	}
 	wantCodes(w, commitRequest(8, "new", "", 0), 28)
-	wantCodes(w, joinRequest(3, "new", nil), 15)
+	wantCodes(w, joinRequest(3, "new", nil), 44)
 	wantCodes(w, commitRequest(8, name(0), "", 0))
 	deletion := &kmsg.DeleteGroupsRequest{}
 	for i := range 20 {

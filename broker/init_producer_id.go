@@ -36,7 +36,7 @@ func (c *call) identify(req *kmsg.InitProducerIDRequest) (batch.Producer, error)
 		if (req.ProducerID < 0) != (req.ProducerEpoch < 0) {
 			return batch.Producer{}, refusal.New(errorcode.InvalidRequest, "a producer id needs an epoch")
 		}
-		if err := c.admitProducer(); err != nil {
+		if err := c.admitProducer(c.ctx, req); err != nil {
 			return batch.Producer{}, c.noteLimit(err)
 		}
 		return c.store.Transactions().NewProducerID(c.ctx)
@@ -44,7 +44,7 @@ func (c *call) identify(req *kmsg.InitProducerIDRequest) (batch.Producer, error)
 	if err := c.access.mayTxn(kmsg.ACLOperationWrite, *req.TransactionalID); err != nil {
 		return batch.Producer{}, err
 	}
-	if err := c.admitID(c.ctx, *req.TransactionalID); err != nil {
+	if err := c.admitProducer(c.ctx, req); err != nil {
 		return batch.Producer{}, c.noteLimit(err, "transactional_id", *req.TransactionalID)
 	}
 	o := txn.InitOptions{Timeout: time.Duration(req.TransactionTimeoutMillis) * time.Millisecond}

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
@@ -13,10 +15,11 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/txn"
 )
 
-// This file applies LimitOptions to producers, batches and topics. Package groups has the limit of groups, and
-// memory_stored.go that of transactional ids.
+// This file refuses producers, transactional ids, batches and topics at their limits, which memory_stored.go computes.
+// Package groups refuses groups.
 //
 // Only a leader refuses anything, because a follower must store whatever is committed. So the leader applies the
 // lowest limits of all nodes: a follower has to keep the same producers, and the rest of the state when it leads.
@@ -32,27 +35,54 @@ func (r *role) limits() nodeLimits {
 
 func (r *role) catalog() *catalog.Catalog { return hook.Catalog(r.store).(*catalog.Catalog) }
 
-// limitProducers passes the limit of producers to the store, and returns all limits. Every request that can add a
-// producer calls it first, because the limits of the other nodes change when they restart.
-func (r *role) limitProducers() nodeLimits {
+// limitProducers passes a limit of producers that a node has set to the store. Every request that can add a producer
+// calls it first, because the limits of the other nodes change when they restart. It reports whether there is any limit.
+func (r *role) limitProducers() (limited bool) {
 	limits := r.limits()
-	r.catalog().ProducerLimit().Set(int64(limits.Producers), r.options.Limits.ProducerIdleMin)
-	return limits
+	if limits.Producers > 0 {
+		r.catalog().ProducerLimit().Set(int64(limits.Producers), r.options.Limits.ProducerIdleMin)
+	}
+	return limits.Producers > 0 || limits.StateBytes > 0
 }
 
-// admitProducer returns refusal.ErrProducers if a new producer may not get an id.
-func (r *role) admitProducer() error {
-	r.limitProducers()
-	if r.catalog().ProducerLimit().RefusesIDs() {
-		return refusal.ErrProducers
+// admitProducer returns an error if there is no room for a new producer, or for its transactional id if it has one.
+//
+// Room often returns only after days, and the Java client repeats the request without a message after every code that
+// allows it. So a producer that starts gets an error that ends it, which is safe because it has written nothing. One
+// that is running and needs a new id gets a code after which it tries again.
+func (r *role) admitProducer(ctx context.Context, req *kmsg.InitProducerIDRequest) error {
+	r.refreshLimits()
+	id, code := req.TransactionalID, errorcode.PolicyViolation
+	if req.Version >= 3 && req.ProducerID >= 0 {
+		code = errorcode.CoordinatorNotAvailable
 	}
-	return nil
+	producers := r.level(refusal.Producers)
+	r.warnAbout(refusal.Producers, producers)
+	if id != nil && r.limits().Producers == 0 { // A flood of idempotent producers must leave room for these.
+		producers.fullAt += producers.extra / 2
+	}
+	var refused error
+	switch {
+	case producers.lacks(1):
+		refused = refusal.AtLimit(refusal.Producers, code, refusal.ErrProducers.Text)
+	case id != nil && r.lacks(refusal.TransactionalIDs, 1):
+		refused = refusal.AtLimit(refusal.TransactionalIDs, code,
+			"transactional ids use all the memory that they may; "+refusal.TransactionalIDs.Remedy())
+	}
+	if refused == nil || id == nil {
+		return refused
+	}
+	_, err := r.store.Transactions().Describe(ctx, *id)
+	if errors.Is(err, txn.ErrUnknownID) {
+		return refused
+	}
+	return err
 }
 
 // reserveProducer returns refusal.ErrProducers unless all partitions have room for a producer that adds them to its
 // transaction. The transaction's markers cannot be refused, and each makes its partition keep the producer.
 func (r *role) reserveProducer(p batch.Producer, partitions ...oncelog.TopicPartition) error {
-	if r.limitProducers().Producers == 0 {
+	if !r.limitProducers() {
 		return nil
 	}
 	for _, tp := range partitions {
@@ -73,10 +103,10 @@ func (c *call) explainAppend(tp oncelog.TopicPartition, err error) error {
 	case errors.Is(err, oncelog.ErrTooManyProducers):
 		err = refusal.ErrProducers
 	case errors.Is(err, batch.ErrDecompressedTooLarge):
-		text := fmt.Sprintf("the records of the batch decompress to more than %d bytes; send smaller batches",
-			cmp.Or(c.limits().DecompressedBytes, batch.DefaultDecompressedMax))
-		if most := c.limits().DecompressedBytes; most > 0 && most < batch.DefaultDecompressedMax {
-			text += ", or raise the memory limit or oncelog.decompressed.max.bytes"
+		most := c.decompressedMax()
+		text := fmt.Sprintf("the records of the batch decompress to more than %d bytes; send smaller batches", most)
+		if most < batch.DefaultDecompressedMax {
+			text += ", or " + refusal.Decompressed.Remedy()
 		}
 		err = refusal.AtLimit(refusal.Decompressed, errorcode.MessageTooLarge, text)
 	default:
@@ -95,22 +125,17 @@ func (c *call) noteLimit(err error, pairs ...string) error {
 
 // checkPartitions returns an error unless the limit allows so many more partitions.
 func (r *role) checkPartitions(added int) error {
-	most := r.limits().Partitions
-	if most == 0 {
+	if !r.lacks(refusal.Partitions, added) {
 		return nil
 	}
-	present := r.catalog().PartitionCount()
-	if added <= most-present {
-		return nil
-	}
-	return refusal.AtLimit(refusal.Partitions, errorcode.PolicyViolation,
-		fmt.Sprintf("the broker has %d partitions and may have %d, so it cannot add %d; delete topics, "+
-			"or raise the memory limit or oncelog.partitions.max", present, most, added))
+	l := r.level(refusal.Partitions)
+	return refusal.AtLimit(refusal.Partitions, errorcode.PolicyViolation, fmt.Sprintf(
+		"the broker has %d partitions and may have %d, so it cannot add %d; %s", l.used, l.fullAt, added, refusal.Partitions.Remedy()))
 }
 
 // addingPartitions calls add if the limit allows so many more partitions.
 func (r *role) addingPartitions(ctx context.Context, added int, add func() error) error {
-	if r.limits().Partitions == 0 {
+	if r.level(refusal.Partitions).fullAt == 0 {
 		return add()
 	}
 	if err := wait.Lock(ctx, &r.partitionsMu); err != nil {
@@ -123,12 +148,15 @@ func (r *role) addingPartitions(ctx context.Context, added int, add func() error
 	return add()
 }
 
-// settingsBytes is the size of the configuration that any topic may have.
-const settingsBytes = 1 << 10
+const (
+	settingsBytes = 1 << 10 // the size of the configuration that any topic may have
+	settingsParts = 32      // under a budget, all configurations may take one of so many parts of it
+)
 
 // checkSettingsSize returns an error if a topic's stored configuration may not grow from before to after.
 func (r *role) checkSettingsSize(before, after string) error {
-	partitions := r.limits().Partitions
+	limits := r.limits()
+	partitions := cmp.Or(limits.Partitions, limits.StateBytes/settingsParts/settingsBytes)
 	if partitions == 0 || len(after) <= max(len(before), settingsBytes) {
 		return nil
 	}

@@ -76,13 +76,17 @@ func firstCode(resp kmsg.Response) int16 {
 	return 0
 }
 
+func (b *bounded) logs(text string) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return strings.Contains(b.log.String(), text)
+}
+
 // wantReported checks the metric and the log line of a limit.
 func (b *bounded) wantReported(limit, property string) {
 	b.t.Helper()
 	counted := b.Metrics().LimitRefusals[limit]
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if logged := strings.Contains(b.log.String(), property); counted == 0 || !logged {
+	if logged := b.logs(property); counted == 0 || !logged {
 		b.t.Errorf("%d refusals are counted for %s, and the log names %s: %t", counted, limit, property, logged)
 	}
 }
@@ -110,8 +114,9 @@ func TestLimits_Producers(t *testing.T) {
 		b.want(0, "an id below three quarters", newIdempotent())
 		b.want(0, "a first batch", idempotent(t, id, 0))
 	}
-	b.want(errorcode.CoordinatorLoadInProgress, "an id at three quarters", newIdempotent())
-	b.want(errorcode.CoordinatorNotAvailable, "a new transactional id", initProducer("new"))
+	b.want(errorcode.PolicyViolation, "an id at three quarters", newIdempotent())
+	b.want(errorcode.CoordinatorLoadInProgress, "a new id for a running producer", &kmsg.InitProducerIDRequest{Version: 4, ProducerID: 101})
+	b.want(errorcode.PolicyViolation, "a new transactional id", initProducer("new"))
 	b.want(0, "a transaction in another partition", inTransaction(t, "ongoing", ongoing, 1))
 	b.want(0, "the last entry", idempotent(t, 106, 0))
 
@@ -273,7 +278,7 @@ func TestLimits_Offsets(t *testing.T) {
 	b.options.Limits.GroupBytes = limit / 2 // The store is then far above its limit.
 	b.restart(t.Context())
 	b.want(errorcode.InvalidCommitOffsetSize, "a new offset after a restart", commitOrders("new", 1, ""))
-	b.want(errorcode.CoordinatorNotAvailable, "a new group", &kmsg.JoinGroupRequest{Version: 3, Group: "new", SessionTimeoutMillis: 10_000,
+	b.want(errorcode.PolicyViolation, "a new group", &kmsg.JoinGroupRequest{Version: 3, Group: "new", SessionTimeoutMillis: 10_000,
 		RebalanceTimeoutMillis: 10_000, ProtocolType: "consumer", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range"}}})
 	b.want(0, "an existing offset", commitOrders("g0", 2, metadata))
 	b.wantReported("groups", "oncelog.groups.max.bytes")
@@ -317,11 +322,11 @@ func TestLimits_ShareGroups(t *testing.T) {
 
 func TestLimits_TransactionalIDs(t *testing.T) {
 	b := newBounded(t, LimitOptions{TransactionalIDBytes: 300_000}, 1)
-	if n := b.fill(errorcode.CoordinatorNotAvailable, func(i int) kmsg.Request { return initProducer(longName(i)) }); n != 10 {
+	if n := b.fill(errorcode.PolicyViolation, func(i int) kmsg.Request { return initProducer(longName(i)) }); n != 10 {
 		t.Errorf("%d ids of 32 kB are taken, want those that exceed 300 kB", n)
 	}
 	b.restart(t.Context())
-	b.want(errorcode.CoordinatorNotAvailable, "a new id after a restart", initProducer("new"))
+	b.want(errorcode.PolicyViolation, "a new id after a restart", initProducer("new"))
 	b.want(0, "an existing id", initProducer(longName(0)))
 	b.wantReported("transactional_ids", "oncelog.transactional.ids.max.bytes")
 }
@@ -407,7 +412,7 @@ func TestLimits_ExistingGroups(t *testing.T) {
 		return &kmsg.ConsumerGroupHeartbeatRequest{Version: 1, Group: group, MemberID: "m", RebalanceTimeoutMillis: 10_000,
 			SubscribedTopicNames: []string{"orders"}, Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{}}
 	}
-	b.want(errorcode.CoordinatorNotAvailable, "a member of a new group", join("new"))
+	b.want(errorcode.PolicyViolation, "a member of a new group", join("new"))
 	b.want(0, "the first member of an existing group", join(fmt.Sprint("g", groups-1)))
 
 	b.want(0, "more partitions", &kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "orders", Count: 5}}})

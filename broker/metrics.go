@@ -26,6 +26,9 @@ type Metrics struct {
 	// LimitRefusals counts what was refused at each limit of Options.Limits: "producers", "groups",
 	// "transactional_ids", "partitions" and "decompressed_bytes".
 	LimitRefusals map[string]int64
+	// LimitUse has the part of each limit that is in use: "producers", "groups", "transactional_ids", "partitions"
+	// and "connections". New ones are refused from 1 on. A kind without a limit is missing.
+	LimitUse map[string]float64
 }
 
 // RequestMetrics are those of one API. The duration of a request ends when its response is sent,
@@ -77,6 +80,7 @@ func (b *Broker) Metrics() Metrics {
 	b.mu.Unlock()
 	m.MemoryBytes = b.account.Used()
 	m.LimitRefusals = b.limitRefusals.ByName()
+	m.LimitUse = b.role().limitUse()
 	m.ConnectionsThrottled, m.Quotas = int(b.throttling.muted.Load()), b.quotaMetrics()
 	for key, a := range b.apis {
 		r := RequestMetrics{API: kmsg.NameForKey(key), Count: a.stats.count.Load(), Duration: time.Duration(a.stats.nanos.Load())}

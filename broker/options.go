@@ -11,7 +11,6 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/cluster"
-	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // Options configures a Broker. A field that is left at zero takes its default, and the zero value
@@ -105,7 +104,7 @@ type Options struct {
 	// or less, the kernel grows the buffers as needed, up to several megabytes.
 	SocketBufferBytes int
 	// ConnectionsMax limits the number of connections, and further clients are refused. The default is
-	// half of the limit on open files, but at most 20,000.
+	// half of the limit on open files, but at most 20,000 and what Limits.StateBytes allows.
 	ConnectionsMax int
 	// ConnectionsOfHostMax limits the number of connections from one IP address. By default there is
 	// no limit.
@@ -136,7 +135,6 @@ func (o Options) withDefaults() Options {
 	o.VirtualBrokers = cmp.Or(o.VirtualBrokers, 1)
 	o.RequestBytesMax = cmp.Or(o.RequestBytesMax, 100<<20)
 	o.MemoryMax = cmp.Or(o.MemoryMax, max(512<<20, o.RequestBytesMax))
-	o.ConnectionsMax = cmp.Or(o.ConnectionsMax, connectionsMax())
 	o.Shares = o.Shares.withDefaults()
 	o.IdleMax = cmp.Or(o.IdleMax, 10*time.Minute)
 	return o
@@ -158,7 +156,7 @@ func (o Options) Validate() error {
 		return bad("RequestBytesMax is %d, want 1024 or more", o.RequestBytesMax)
 	case o.MemoryMax < o.RequestBytesMax && (!o.LargeRequestsAlone || o.MemoryMax < 0):
 		return bad("MemoryMax is %d, want at least RequestBytesMax, %d", o.MemoryMax, o.RequestBytesMax)
-	case o.ConnectionsMax < 1 || o.ConnectionsOfHostMax < 0:
+	case o.ConnectionsMax < 0 || o.ConnectionsOfHostMax < 0:
 		return bad("a limit of connections is negative")
 	case o.LoginMax < 0:
 		return bad("LoginMax is %v, want 0 (never) or more", o.LoginMax)
@@ -179,9 +177,4 @@ func (o Options) Validate() error {
 		}
 	}
 	return cmp.Or(o.Groups.validate(), o.Shares.validate(), o.Limits.validate())
-}
-
-// connectionsMax returns the default of ConnectionsMax. The store needs files too.
-func connectionsMax() int {
-	return min(vfs.DescriptorsMax()/2, 20_000)
 }

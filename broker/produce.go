@@ -117,7 +117,8 @@ func (c *call) appendAll(req *kmsg.ProduceRequest) *appended {
 	var room [8]oncelog.Submission
 	list := c.submissions(req, a, room[:0])
 	o := oncelog.AppendOptions{NoWait: true, Verify: req.Version < produceEnlists, Budget: &c.memory}
-	o.DecompressedMax = c.limitProducers().DecompressedBytes
+	o.DecompressedMax = c.decompressedMax()
+	c.limitProducers()
 	if req.TransactionID != nil {
 		o.TransactionalID = *req.TransactionID
 	}

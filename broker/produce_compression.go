@@ -34,7 +34,7 @@ func (c *call) recompress(s *oncelog.Submission, m *compressions) error {
 	if !m.changes(s) {
 		return nil
 	}
-	held, rules := c.memory.claim.Held(), batch.Rules{SizeMax: m.SizeMax, DecompressedMax: c.limits().DecompressedBytes, Budget: &c.memory}
+	held, rules := c.memory.claim.Held(), batch.Rules{SizeMax: m.SizeMax, DecompressedMax: c.decompressedMax(), Budget: &c.memory}
 	made, err := rules.Recompress(s.Batch, m.Codec, m.Level)
 	c.memory.releaseTo(held + len(made))
 	if err == nil {

@@ -12,6 +12,8 @@ import (
 
 	"github.com/oncelog/oncelog/broker/internal/quota"
 	"github.com/oncelog/oncelog/internal/basics/wait"
+
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // throttling is what a broker keeps for its quotas over all roles. Each node of a cluster has its own, as each
@@ -88,7 +90,7 @@ func (c *conn) awaitUnmuted(r *bufio.Reader) error {
 		return nil
 	}
 	defer t.long.Add(-1)
-	if t.long.Add(1) > int64(max(c.broker.options.ConnectionsMax/2, 1)) {
+	if t.long.Add(1) > max(c.broker.role().level(refusal.Connections).fullAt/2, 1) {
 		return errThrottledMany
 	}
 	for {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -29,6 +30,8 @@ type role struct {
 	logger        *slog.Logger
 	refusedLog    *clientlog.Log
 	limitRefusals *refusal.Counts
+	sizes         stateSizes
+	connections   *atomic.Int64 // their number
 	topology      *topology
 	cluster       *clusterNode // nil: none
 	waitMemory    *memory.Account
@@ -43,7 +46,7 @@ type role struct {
 	acls      *auth.Authorizer
 	groups    *groups.Coordinator
 	queues    queues
-	ids       transactionalIDs
+	idsFullAt int64    // the memory of transactional ids from which new ones are refused if there is no other limit
 	serial    int64    // from 1 on
 	leads     bool     // it coordinates groups and transactions
 	term      int32    // in which it leads a cluster
@@ -59,6 +62,9 @@ type role struct {
 	levels       logLevels
 	quotas       storedQuotas
 
+	stateBytes atomic.Int64                    // of all kinds, as refreshLimits has last seen them
+	warned     [refusal.Connections + 1]moment // see warnAbout
+
 	partitionsMu sync.Mutex // held from the check of the limit until the partitions are created
 
 	ending context.Context // ends with the role, or when the broker stops: long waits end then
@@ -73,9 +79,9 @@ func (b *Broker) role() *role { return b.present.Load() }
 func (b *Broker) newRole(store *oncelog.Store, policy AccessOptions) (r *role, err error) {
 	r = &role{
 		options: &b.options, logger: b.logger, refusedLog: b.refusedLog, topology: &b.topology,
-		cluster: b.topology.cluster, limitRefusals: &b.limitRefusals, waitMemory: b.waitMemory,
+		cluster: b.topology.cluster, limitRefusals: &b.limitRefusals, waitMemory: b.waitMemory, connections: &b.connections,
 		sessions: b.sessions, versions: listVersions(b.apis), stopping: b.stopping, store: store,
-		serial: b.roles.Add(1),
+		serial: b.roles.Add(1), sizes: b.options.stateSizes(),
 		levels: logLevels{topology: &b.topology, logger: b.logger, level: b.options.LogLevel, first: b.firstLevel},
 	}
 	if r.users, err = auth.LoadUsers(store, b.passwords); err != nil {
@@ -109,10 +115,12 @@ func (b *Broker) lead(ctx context.Context, store *oncelog.Store) (*role, error) 
 		return nil, err
 	}
 	r.declare(ctx)
-	r.ids.init(store.Transactions(), b.options.storedMax())
+	r.idsFullAt = store.Transactions().MemoryBytes() + b.options.storedMax()
 	b.begin(ctx, r)
 	r.leads = true
+	r.refreshLimits()
 	r.tasks.Go(func() { r.groups.KeepLoaded(r.ending) }) // ends with the role
+	r.tasks.Go(r.watchLevels)                            // likewise
 	return r, nil
 }
 
@@ -120,6 +128,8 @@ func (b *Broker) lead(ctx context.Context, store *oncelog.Store) (*role, error) 
 func (b *Broker) follow(ctx context.Context, r *role) {
 	b.begin(ctx, r)
 	r.groups.Close()
+	r.refreshLimits()
+	r.tasks.Go(r.watchLevels) // ends with the role
 }
 
 // begin starts a role that ends with ctx at the latest.
@@ -130,9 +140,8 @@ func (b *Broker) begin(ctx context.Context, r *role) {
 	r.groups = groups.New(b.running, r.store, groups.Options{
 		Logger: r.logger, Defaults: r.groupConfigs.defaults, ConfigOf: r.groupConfigs.of,
 		Memory: b.groupMemory, StoredMax: b.options.storedMax(),
-		Limit: func() int64 { return int64(r.limits().GroupBytes) }, Refusals: r.limitRefusals,
+		Limit: r.groupLimit, Refusals: r.limitRefusals,
 	})
-	r.limitProducers()
 	r.queues.begin(r, b.groupMemory, b.shareMemory)
 	r.levels.apply()
 }

@@ -144,7 +144,7 @@ func (f *shareFetching) authorize(p *sharePart) error {
 // at the limit of groups gets it too. Clients try again.
 var errNotAssigned = refusal.New(errorcode.Unknown,
 	"the group does not read this partition: a member must subscribe to its topic first, "+
-		"and share groups must have room within oncelog.groups.max.bytes")
+		"and share groups must have room within the memory limit or oncelog.groups.max.bytes")
 
 // acquireIn acquires records of one partition.
 func (f *shareFetching) acquireIn(p *sharePart, o *share.FetchOptions) error {

@@ -30,6 +30,9 @@ type queues struct {
 // begin connects the share groups of a role's store to the broker.
 func (q *queues) begin(r *role, ofGroups, ofSessions *memory.Share) {
 	q.shares, q.memory = share.Of(r.store), ofGroups
+	if l := r.options.Limits; l.StateBytes > 0 && l.GroupBytes == 0 { // The budget counts them, so members need not.
+		q.memory = memory.NewAccount(l.StateBytes).Share(l.StateBytes / 8 * 7)
+	}
 	q.sessions = sharesession.NewCache(r.ending, ofSessions, r.options.Shares.SessionsMax)
 	q.shares.SetPolicy(share.Policy{Config: r.groupConfigs.ofShares, DeadLetters: r.prepareDeadLetters})
 }

@@ -20,12 +20,13 @@ import (
 // Coordinator begins, commits and aborts transactions. All methods are safe for
 // concurrent use.
 type Coordinator struct {
-	o      Options
-	p      Participants
-	states []statePartition
-	shards [shardCount]shard
-	seed   maphash.Seed
-	ids    ids
+	o       Options
+	p       Participants
+	states  []statePartition
+	shards  [shardCount]shard
+	idBytes atomic.Int64 // see MemoryBytes
+	seed    maphash.Seed
+	ids     ids
 
 	background context.Context
 	stop       context.CancelFunc
@@ -95,6 +96,7 @@ func Open(ctx context.Context, o Options, p Participants) (*Coordinator, error) 
 	}
 	for i := range c.shards {
 		c.shards[i].entries = map[string]*entry{}
+		c.shards[i].idBytes = &c.idBytes
 	}
 	if err := c.start(ctx); err != nil {
 		c.Close()

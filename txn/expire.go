@@ -50,7 +50,7 @@ func (c *Coordinator) forget(ctx context.Context, n int, ids []string, since int
 		pending: Dead,
 		value:   func(_ *statetopic.Writer, e *entry) ([]byte, bool) { return nil, decideExpire(e.subject(), since) },
 		apply: func(e *entry, _ int64) {
-			delete(c.shard(e.id).entries, e.id)
+			c.shard(e.id).forget(e)
 			gone = append(gone, e.id)
 		},
 	})

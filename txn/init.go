@@ -150,10 +150,10 @@ func (c *Coordinator) know(ctx context.Context, id string) error {
 	defer s.mu.Unlock()
 	if _, known := s.entries[id]; !known {
 		end := c.states[c.statePartitionOf(id)].log.Load().Frontiers().LogEnd
-		s.entries[id] = &entry{id: id, at: end, pending: pendingNone, t: Transaction{
+		s.add(&entry{id: id, at: end, pending: pendingNone, t: Transaction{
 			Producer: batch.Producer{ID: producer, Epoch: batch.None},
 			PrevID:   batch.None, NextID: batch.None, LastEpoch: batch.None, NextEpoch: batch.None, StartMs: -1, V0: true,
-		}}
+		}})
 	}
 	return nil
 }

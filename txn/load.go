@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 
 	"github.com/oncelog/oncelog/batch"
@@ -132,7 +131,11 @@ func (c *Coordinator) forgetMissing(n int, found *table) {
 				s.forget(e)
 			}
 		}
-		maps.DeleteFunc(s.summaries, func(id string, _ *summary) bool { return missing(id) })
+		for id := range s.summaries {
+			if missing(id) {
+				s.dropSummary(id)
+			}
+		}
 		s.mu.Unlock()
 	}
 }
@@ -149,8 +152,7 @@ func (c *Coordinator) install(found *table) {
 		e := s.entries[id]
 		if e == nil {
 			e = &entry{id: id, pending: pendingNone}
-			s.entries[id] = e
-			delete(s.summaries, id)
+			s.add(e)
 		}
 		e.memory = nil // another goroutine may still use the list
 		r.due = c.dueOf(&r.Transaction)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"sync"
+	"sync/atomic"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/invariant"
@@ -26,6 +27,14 @@ type shard struct {
 	entries map[string]*entry
 	// summaries has the ids that have no entry; see Coordinator.summarizes.
 	summaries map[string]*summary
+	idBytes   *atomic.Int64 // of the coordinator
+}
+
+// add adds the entry of an id that has none. The caller must hold the lock.
+func (s *shard) add(e *entry) {
+	s.dropSummary(e.id)
+	s.entries[e.id] = e
+	s.count(e.id, 1)
 }
 
 // forget removes an entry. The caller must hold the lock.
@@ -34,7 +43,10 @@ func (s *shard) forget(e *entry) {
 		e.t.State = Dead // wakes the goroutines that wait for its completion
 		e.settle()
 	}
-	delete(s.entries, e.id)
+	if s.entries[e.id] != nil {
+		delete(s.entries, e.id)
+		s.count(e.id, -1)
+	}
 }
 
 // entry is the state of one transactional id. The lock of the shard guards it.
@@ -187,7 +199,7 @@ func (c *Coordinator) change(ctx context.Context, id string, decide func(subject
 		}
 	}
 	if e.settle(); err != nil && e.t.Producer.Epoch == batch.None && s.entries[id] == e {
-		delete(s.entries, id) // created for a producer that was never logged
+		s.forget(e) // created for a producer that was never logged
 	}
 	return d, at, err
 }

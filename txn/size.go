@@ -1,22 +1,14 @@
 package txn
 
-import (
-	"unsafe"
-
-	"github.com/oncelog/oncelog/internal/partition/topic"
-)
+import "unsafe"
 
 // entryBytes is the memory of an id without its name and partitions: the entry, and its places in
 // the shard and among the deadlines.
 const entryBytes = int(unsafe.Sizeof(entry{})) + 96
 
-// MemoryBytes returns an estimate of the memory that the transactional ids take. It iterates over all ids.
-func (c *Coordinator) MemoryBytes() (n int64) {
-	c.each(func(e *entry) {
-		n += int64(entryBytes + len(e.id) + cap(e.t.Partitions)*int(unsafe.Sizeof(topic.Partition{})))
-		if p := e.t.twoPhase; p != nil {
-			n += int64(unsafe.Sizeof(*p)) + int64(len(p.committed.id)+len(p.aborted.id)+len(p.prepared)+cap(p.extents)*int(unsafe.Sizeof(extent{})))
-		}
-	})
-	return n
-}
+// MemoryBytes returns an estimate of the memory that the transactional ids take, without the partitions of their
+// ongoing transactions. It takes no lock.
+func (c *Coordinator) MemoryBytes() int64 { return c.idBytes.Load() }
+
+// count adds the memory of n ids like id to that of the coordinator. n is negative for removed ids.
+func (s *shard) count(id string, n int) { s.idBytes.Add(int64(n * (entryBytes + len(id)))) }

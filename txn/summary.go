@@ -32,6 +32,11 @@ func (s *summary) entry(id string) entry {
 func (s *shard) installSummaries(found map[string]*summary) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	for id := range found {
+		if s.summaries[id] == nil {
+			s.count(id, 1)
+		}
+	}
 	if len(s.summaries) == 0 {
 		s.summaries = found
 	}
@@ -40,5 +45,13 @@ func (s *shard) installSummaries(found map[string]*summary) {
 		if e := s.entries[id]; e != nil {
 			s.forget(e)
 		}
+	}
+}
+
+// dropSummary removes the summary of an id, if there is one. The caller must hold the lock.
+func (s *shard) dropSummary(id string) {
+	if s.summaries[id] != nil {
+		delete(s.summaries, id)
+		s.count(id, -1)
 	}
 }

@@ -37,7 +37,7 @@ type Coordinator struct {
 	started   time.Time
 	memory    *memory.Share // for the groups in the map
 	storedMax int64         // see Options.StoredMax
-	limit     func() int64  // see Options.Limit
+	limit     func() Limit  // see Options.Limit
 	counts    *refusal.Counts
 	loaded    chan struct{} // closed by setLoaded
 	setLoaded func()        // is called when KeepLoaded has read the store, or by Close
@@ -62,9 +62,9 @@ type Options struct {
 	Memory *memory.Share
 	// StoredMax is how much memory clients may add to the store in groups and offsets.
 	StoredMax int64
-	// Limit returns the memory that groups and offsets may take in the store. Unless the result is 0, it replaces
+	// Limit returns the memory that groups and offsets may take in the store. Unless the result is zero, it replaces
 	// StoredMax, and requests then wait for KeepLoaded. It may be nil.
-	Limit func() int64
+	Limit func() Limit
 	// Refusals counts the requests that are refused at a limit. It may be nil.
 	Refusals *refusal.Counts
 }
@@ -72,7 +72,7 @@ type Options struct {
 // New returns the coordinator of a store's groups. ctx must last until Close.
 func New(ctx context.Context, store *oncelog.Store, o Options) *Coordinator {
 	if o.Limit == nil {
-		o.Limit = func() int64 { return 0 }
+		o.Limit = func() Limit { return Limit{} }
 	}
 	loaded := make(chan struct{})
 	return &Coordinator{
@@ -180,7 +180,7 @@ func (c *Coordinator) KeepLoaded(ctx context.Context) {
 	defer tick.Stop()
 	for {
 		groups, _ := c.store.Groups().List(ctx) // what cannot be read is tried again, and fails when it is used
-		if c.limit() > 0 {
+		if c.limit().Bytes > 0 {
 			_ = c.shares.Load(ctx) // likewise
 		}
 		c.fullAt.CompareAndSwap(0, c.storedBytes()+c.storedMax)

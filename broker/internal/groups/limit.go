@@ -9,25 +9,30 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
-// The store keeps groups, their offsets and the progress of share groups in memory. When they are at Options.Limit,
-// the coordinator refuses new groups. Existing groups may take a quarter of the limit on top for further partitions.
-// Existing offsets can always be committed, also in transactions, whose pending offsets may take another quarter.
-// Share groups may take half of the limit, because their memory also counts as that of members, which other groups
-// need for a rebalance. They get another eighth for partitions that are added to their topics.
-//
-// Without that limit, the memory may grow by Options.StoredMax after each start.
+// Limit is the memory that groups, their offsets and the progress of share groups may take in the store, in bytes.
+// Existing offsets can always be committed.
+type Limit struct {
+	// Bytes is where new groups are refused. If it is 0, the memory may grow by Options.StoredMax after each start.
+	Bytes int64
+	// Extra is what existing groups may take on top for further partitions. The pending offsets of transactions may
+	// take as much again.
+	Extra int64
+	// Shares is the part of Bytes from which share groups get no further topics. They get a quarter more for
+	// partitions that are added to their topics.
+	Shares int64
+}
 
-const storedAdvice = "delete groups, lower offsets.retention.minutes, or raise the memory limit or oncelog.groups.max.bytes"
-
+// Consumers report the first two errors. They would repeat their request without a message after other codes, for as
+// many days as it takes for groups to expire.
 var (
-	errGroupsStored = refusal.AtLimit(refusal.Groups, errorcode.CoordinatorNotAvailable,
-		"groups and their offsets use all the memory that they may; "+storedAdvice)
-	// errOffsetsStored is not retried, because a consumer that repeats its commit would stop without a message.
+	errGroupsStored = refusal.AtLimit(refusal.Groups, errorcode.PolicyViolation,
+		"groups and their offsets use all the memory that they may; "+refusal.Groups.Remedy())
 	errOffsetsStored = refusal.AtLimit(refusal.Groups, errorcode.InvalidCommitOffsetSize, errGroupsStored.Text)
 	errOffsetsBusy   = refusal.AtLimit(refusal.Groups, errorcode.CoordinatorNotAvailable,
 		"offsets that wait for a flush or for the end of a transaction use all the memory that they may; try again")
+	// errSharesStored can also reach the other members of an existing group, so clients repeat the request.
 	errSharesStored = refusal.AtLimit(refusal.Groups, errorcode.CoordinatorNotAvailable,
-		"share groups use all the memory that they may; delete share groups, or raise the memory limit or oncelog.groups.max.bytes")
+		"share groups use all the memory that they may; "+refusal.Groups.Remedy())
 )
 
 // room says what the store has no memory for.
@@ -40,7 +45,7 @@ type room struct {
 // room returns what the store has no memory for now.
 func (c *Coordinator) room() (r room) {
 	limit := c.limit()
-	if limit == 0 {
+	if limit.Bytes == 0 {
 		if fullAt := c.FullAt(); fullAt > 0 && c.storedBytes() > fullAt {
 			r.forNew, r.forGrowth = errOffsetsStored, errOffsetsStored
 		}
@@ -48,7 +53,7 @@ func (c *Coordinator) room() (r room) {
 	}
 	<-c.loaded // Until then, the store would seem to have less than it has.
 	u, shares := c.offsets.Usage(), c.shares.MemoryBytes()
-	if u.Tables+u.Unread+shares <= limit {
+	if u.Tables+u.Unread+shares <= limit.Bytes {
 		return r
 	}
 	u = c.offsets.ExactUsage(c.ctx)
@@ -61,19 +66,16 @@ func (c *Coordinator) room() (r room) {
 		}
 		return nil
 	}
-	r.forNew = beyond(limit)
+	r.forNew = beyond(limit.Bytes)
 	if r.forNew == nil {
 		return r
 	}
-	r.forGrowth = beyond(limit + limit/4)
-	if u.Pending+u.Unread > limit/4 {
+	r.forGrowth = beyond(limit.Bytes + limit.Extra)
+	if u.Pending+u.Unread > limit.Extra {
 		r.forPending = errOffsetsBusy
 	}
 	return r
 }
-
-// isFull reports whether there is no memory for new groups.
-func (c *Coordinator) isFull() bool { return c.room().forNew != nil }
 
 // FullAt returns the memory of the store's groups and offsets above which new ones are refused if there is no
 // Options.Limit. It is 0 until KeepLoaded has read the store.
@@ -82,30 +84,35 @@ func (c *Coordinator) FullAt() int64 { return c.fullAt.Load() }
 // storedBytes returns the memory that the store has for groups, their offsets, and the progress of share groups.
 func (c *Coordinator) storedBytes() int64 { return c.offsets.MemoryBytes() + c.shares.MemoryBytes() }
 
-// isNewWhenFull reports whether a locked group does not exist, and there is no memory for new groups. A group that has
+// checkNew returns an error if a locked group does not exist, and there is no memory for new groups. A group that has
 // only offsets exists.
-func (c *Coordinator) isNewWhenFull(g *liveGroup) bool {
-	if g.machine.Known() || !c.isFull() {
-		return false
+func (c *Coordinator) checkNew(g *liveGroup) error {
+	if g.machine.Known() {
+		return nil
 	}
-	exists, _ := c.hasOnlyOffsets(c.ctx, g) // After an error the group is refused, and its client tries again.
-	return !exists
+	full := c.room().forNew
+	if full == nil {
+		return nil
+	}
+	exists, err := c.hasOnlyOffsets(c.ctx, g)
+	switch {
+	case exists || err != nil:
+		return err
+	case full == errOffsetsStored:
+		return errGroupsStored
+	}
+	return full
 }
 
-// The eighths of the limit above which share groups get no further topics, and no further partitions of their topics.
-const (
-	sharedTopicsEighths     = 4
-	sharedPartitionsEighths = 5
-)
-
-// sharesExceed reports whether the progress of share groups takes more than so many eighths of the limit.
-func (c *Coordinator) sharesExceed(eighths int64) bool {
-	limit := c.limit()
-	if limit == 0 {
-		return false
+// sharesFull reports whether share groups get no further topics, and no further partitions of their topics.
+func (c *Coordinator) sharesFull() (noTopics, noPartitions bool) {
+	most := c.limit().Shares
+	if most == 0 {
+		return false, false
 	}
 	<-c.loaded
-	return c.shares.MemoryBytes() > limit/8*eighths
+	bytes := c.shares.MemoryBytes()
+	return bytes > most, bytes > most+most/4
 }
 
 // metadataFree is how many bytes of metadata an offset may have however full the memory is.

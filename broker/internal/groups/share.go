@@ -34,7 +34,7 @@ func (c *Coordinator) trackQueues(g *liveGroup, topics []membership.TopicID) err
 	if len(topics) == 0 {
 		return nil
 	}
-	noTopics, noPartitions := c.sharesExceed(sharedTopicsEighths), c.sharesExceed(sharedPartitionsEighths)
+	noTopics, noPartitions := c.sharesFull()
 	var ids []oncelog.TopicID
 	for _, id := range topics {
 		switch {
@@ -71,10 +71,11 @@ func (c *Coordinator) whileEmpty(ctx context.Context, name string, create bool, 
 		return refusal.New(errorcode.GroupIDNotFound, fmt.Sprintf("Group %.1000s is not a share group.", name))
 	case !known && !create:
 		return refusal.New(errorcode.GroupIDNotFound, fmt.Sprintf("Share group %.1000s not found.", name))
-	case !known && c.isFull():
-		return errGroupsStored
 	case g.machine.Summary().Members > 0:
 		return errNotEmpty
+	}
+	if err := c.checkNew(g); err != nil {
+		return err
 	}
 	return change()
 }
@@ -86,7 +87,7 @@ func (c *Coordinator) AlterShareOffsets(ctx context.Context, name string, starts
 			return nil
 		}
 		isNew := func(s share.Start) bool { return !c.shares.Has(share.Key{Group: name, Topic: s.Topic, Index: s.Index}) }
-		if c.sharesExceed(sharedTopicsEighths) && slices.ContainsFunc(starts, isNew) {
+		if full, _ := c.sharesFull(); full && slices.ContainsFunc(starts, isNew) {
 			return errSharesStored
 		}
 		return c.shares.Alter(ctx, name, starts)

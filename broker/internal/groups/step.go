@@ -16,6 +16,10 @@ func (c *Coordinator) run(g *liveGroup, e membership.Event) error {
 	view := c.topics.now()
 	env := membership.Env{Now: time.Now(), Topics: view.topics, Config: c.configOf(g.name),
 		Limits: c.limits(g, view.batchBytes)}
+	full := c.checkNew(g)
+	if full != nil {
+		env.Limits.Room = 0
+	}
 	before := g.machine.Summary()
 	out := g.machine.Step(env, e)
 	some, err := c.publish(g, out.Queues)
@@ -27,8 +31,10 @@ func (c *Coordinator) run(g *liveGroup, e membership.Event) error {
 	case err != nil:
 		c.arm(g, out.Timers)
 		out = g.machine.Step(env, membership.Refused{Code: MemberCode(err), Cause: err.Error()})
-	case out.Short && c.isNewWhenFull(g):
-		err = errGroupsStored
+	case out.Short && full != nil:
+		c.arm(g, out.Timers)
+		g.deliver(out.Answers, full)
+		return full
 	case out.Short:
 		err = errGroupMemory
 	}
@@ -45,9 +51,6 @@ func (c *Coordinator) limits(g *liveGroup, batchBytes int) membership.Limits {
 		BatchBytes: batchBytes}
 	if g.machine.Idle() {
 		l.Room -= c.memory.Max() / 8
-	}
-	if c.isNewWhenFull(g) {
-		l.Room = 0
 	}
 	return l
 }

@@ -24,6 +24,13 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is full within six hours"
           description: "Delete old records with 'oncelog topic trim', delete topics, shorten their retention, or add space."
+      - alert: OncelogLimitNearlyReached
+        expr: oncelog_limit_used_ratio > 0.75
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its limit for {{ $labels.limit }}"
+          description: "New ones are refused at 100%. Raise the memory limit, or fix the client that keeps creating them. See docs/reference/limits.md."
       - alert: OncelogPartitionsUnavailable
         expr: oncelog_partitions_refused + oncelog_partitions_failed > 0
         for: 2m

@@ -7,6 +7,8 @@ tests:
     input_series:
       - { series: 'oncelog_appends_refused{instance="full"}', values: 0x49 1x20 }
       - { series: 'oncelog_appends_refused{instance="briefly"}', values: 0x59 1 0x10 }
+      - { series: 'oncelog_limit_used_ratio{instance="crowded",limit="producers"}', values: 0.3+0.01x70 }
+      - { series: 'oncelog_limit_used_ratio{instance="roomy",limit="producers"}', values: 0.7x70 }
       - { series: 'oncelog_disk_free_bytes{instance="fills"}', values: 200000-1000x70 }
       - { series: 'oncelog_disk_free_bytes{instance="slowly"}', values: 200000-10x70 }
       - { series: 'oncelog_oldest_transaction_age_seconds{instance="held"}', values: 0+60x70 }
@@ -52,6 +54,7 @@ tests:
         eval_time: 60m
         exp_samples:
           - { labels: '{alertname="OncelogAppendsRefused",instance="full"}', value: 1 }
+          - { labels: '{alertname="OncelogLimitNearlyReached",instance="crowded"}', value: 1 }
           - { labels: '{alertname="OncelogDiskFillsUp",instance="fills"}', value: 1 }
           - { labels: '{alertname="OncelogTransactionOpenLong",instance="held"}', value: 1 }
           - { labels: '{alertname="OncelogTransactionPreparedLong",instance="abandoned"}', value: 1 }

@@ -91,6 +91,7 @@ func (t *Table) age(handle uint32, e *entry) {
 		if e.older == 0 {
 			e.older = t.older.push()
 			t.older.at(e.older).owner = handle
+			t.limit.addOlder(1)
 		}
 		t.older.at(e.older).ring[e.cursor] = e.last
 		e.cursor = (e.cursor + 1) % (batchesMax - 1)
@@ -113,6 +114,7 @@ func (t *Table) forgetBatches(e *entry) {
 		t.entries.at(moved.owner).older = hole
 	}
 	t.older.pop()
+	t.limit.addOlder(-1)
 }
 
 // find returns the remembered batch with exactly these sequences, or nil. It searches the oldest

@@ -9,18 +9,19 @@ import (
 // Limit bounds the producer entries in all tables of a store. A producer has one entry in each partition that it has
 // written to, or in which it has been verified.
 //
-//	above 1/2 of the maximum   the store forgets the producers that can no longer retry a batch
-//	from 3/4 on                a broker assigns no new producer ids
-//	at the maximum             a partition refuses producers that it does not know
-//
-// The last quarter is for existing producers that reach further partitions. Batches of a leader, markers and batches
-// that are read from a log are never refused, so the entries can exceed the maximum.
+// Above half of the maximum, the store forgets the producers that can no longer retry a batch. At the maximum, a
+// partition refuses producers that it does not know. Batches of a leader, markers and batches that are read from a log
+// are never refused, so the entries can exceed the maximum.
 //
 // The zero value and nil only count, or not even that. All methods are safe for concurrent use, and take no lock.
 type Limit struct {
 	max     atomic.Int64 // 0: none
 	idleMin atomic.Int64 // a time.Duration
 	entries atomic.Int64
+	older   atomic.Int64 // entries that remember more than one batch
+	// largest is the number of entries in the largest table, which a start or the cleaner copies. When that table
+	// shrinks, the next largest one counts from its next change on.
+	largest atomic.Int64
 	// refusals is the number of batches that were refused at the maximum and are remembered, or more than that.
 	refusals atomic.Int64
 }
@@ -61,10 +62,30 @@ func (l *Limit) IsCrowded() bool {
 	return most > 0 && l.entries.Load() > most/2
 }
 
-// RefusesIDs reports whether new producers should get no id.
-func (l *Limit) RefusesIDs() bool {
-	most := l.max.Load()
-	return most > 0 && l.entries.Load() >= most-most/4
+// The memory of an entry with its place in the index, of its older batches, and of a copy of it.
+const (
+	EntryBytes  = 91
+	olderBytes  = 104
+	copiedBytes = 200
+)
+
+// Bytes returns the memory that the entries take.
+func (l *Limit) Bytes() int64 {
+	return EntryBytes*l.entries.Load() + olderBytes*l.older.Load() + copiedBytes*l.largest.Load()
+}
+
+// resized records that the number of entries in a table has changed.
+func (l *Limit) resized(before, after int) {
+	if l == nil {
+		return
+	}
+	for {
+		largest := l.largest.Load()
+		isLargest := int64(after) > largest || int64(before) == largest
+		if !isLargest || l.largest.CompareAndSwap(largest, int64(after)) {
+			return
+		}
+	}
 }
 
 func (l *Limit) isFull() bool {
@@ -78,6 +99,12 @@ func (l *Limit) isFull() bool {
 func (l *Limit) add(entries int) {
 	if l != nil {
 		l.entries.Add(int64(entries))
+	}
+}
+
+func (l *Limit) addOlder(n int) {
+	if l != nil {
+		l.older.Add(int64(n))
 	}
 }
 
@@ -107,6 +134,10 @@ func (t *Table) SetLimit(l *Limit) {
 	entries := t.Len() + t.guards.unknown
 	t.limit.add(-entries)
 	l.add(entries)
+	t.limit.addOlder(-int(t.older.n))
+	l.addOlder(int(t.older.n))
+	t.limit.resized(t.Len(), 0)
+	l.resized(0, t.Len())
 	t.limit, t.guards.limit = l, l
 }
 

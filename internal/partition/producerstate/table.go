@@ -131,6 +131,7 @@ func (t *Table) add(id int64) uint32 {
 	e.id = id
 	t.index.insert(&t.entries, handle)
 	t.limit.add(1)
+	t.limit.resized(t.Len()-1, t.Len())
 	return handle
 }
 
@@ -159,6 +160,7 @@ func (t *Table) remove(handle uint32) {
 	}
 	t.entries.pop()
 	t.limit.add(-1)
+	t.limit.resized(t.Len()+1, t.Len())
 	if t.entries.n == 0 && t.index.depth > 0 {
 		// Release the memory of a burst of producers with the last one.
 		t.entries, t.older, t.index = pool[entry]{}, pool[olderBatches]{}, newIndex()

@@ -8,7 +8,8 @@
 //
 // A second test floods one broker with offsets, transactional ids, producers, compressed batches, partitions,
 // connections and slow uploads, up to each limit of what clients can make it keep. It kills and restarts the
-// broker after each flood.
+// broker after each flood. A third test gives each of these kinds of state the whole budget of a new store, and
+// a fourth runs ordinary loads, which the broker must serve.
 //
 // # How the limit is enforced
 //

@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -22,9 +23,68 @@ import (
 	"github.com/oncelog/oncelog/internal/test/port"
 )
 
-// TestFloods runs clients that misbehave against one store, which so gets to all its limits. After each flood, the
-// broker is killed and gets the same flood again. The clients that were there first must go on all the time.
+// TestFloods runs clients that misbehave against one store, which so gets to all its limits.
 func TestFloods(t *testing.T) {
+	f := newFlood(t)
+	secure, secureClient := encryption(t)
+	for _, c := range []floodCase{
+		{name: "compressed batches", run: (*flood).compressed},
+		{name: "batch from before the limit", run: (*flood).oldBatch,
+			first: []string{"KAFKA_ONCELOG_DECOMPRESSED_MAX_BYTES=134217728", "KAFKA_LOG_CLEANER_ENABLE=false"}},
+		{name: "offsets", run: (*flood).offsets},
+		{name: "transactional ids", run: (*flood).transactionalIDs},
+		{name: "producers", run: (*flood).producers},
+		{name: "partitions", run: (*flood).partitions},
+		{name: "compressed batches at the limits", run: (*flood).compressed},
+		{name: "connections", run: (*flood).connections},
+		{name: "connections with TLS", run: (*flood).connections, environment: secure, tls: secureClient},
+		{name: "slow producers", run: (*flood).slowProducers},
+	} {
+		t.Run(c.name, func(t *testing.T) { f.twice(t, c) })
+	}
+}
+
+// TestFloodsAlone gives each kind of state the whole budget of a new store. New clients of the other kinds must then
+// be served.
+func TestFloodsAlone(t *testing.T) {
+	secure, secureClient := encryption(t)
+	for _, c := range []floodCase{
+		{name: "groups", run: (*flood).groups},
+		{name: "transactional ids", run: (*flood).transactionalIDs},
+		{name: "producers", run: (*flood).producers},
+		{name: "producers of one batch", run: func(f *flood) {
+			f.untilRefused(100, kerr.PolicyViolation, func() []int16 { return f.addProducers(100, "orders", floodPartitions, 1) })
+		}},
+		{name: "producers of one partition", run: func(f *flood) { f.producersOf("orders") }},
+		{name: "producers of a compacted topic", run: func(f *flood) { f.producersOf("state") }},
+		{name: "partitions", run: (*flood).partitions},
+		{name: "connections", run: (*flood).connections},
+		{name: "connections with TLS", run: (*flood).connections, environment: secure, tls: secureClient},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			run := c.run
+			c.run = func(f *flood) {
+				run(f)
+				f.checkNewcomers(c.name)
+			}
+			c.environment = append(c.environment, quickly)
+			newFlood(t).twice(t, c)
+		})
+	}
+}
+
+// quickly spares the flushes of tests that fill a store with small requests.
+const quickly = "KAFKA_ONCELOG_DURABILITY=os"
+
+type floodCase struct {
+	name        string
+	run         func(*flood)
+	environment []string
+	first       []string // more environment before the restart
+	tls         *tls.Config
+}
+
+func newFlood(t *testing.T) *flood {
 	if *program == "" {
 		t.Skip("make memory runs this test")
 	}
@@ -33,46 +93,29 @@ func TestFloods(t *testing.T) {
 	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
 	addresses, err := port.Reserve(1)
 	must(t, err)
-	secure, secureClient := encryption(t)
-	f := &flood{}
-	for _, c := range []struct {
-		name        string
-		run         func(*flood)
-		environment []string
-		first       []string // more environment before the restart
-		tls         *tls.Config
-	}{
-		{name: "offsets", run: (*flood).offsets},
-		{name: "transactional ids", run: (*flood).transactionalIDs},
-		{name: "producers", run: (*flood).producers},
-		{name: "compressed batches", run: (*flood).compressed},
-		{name: "batch from before the limit", run: (*flood).oldBatch,
-			first: []string{"KAFKA_ONCELOG_DECOMPRESSED_MAX_BYTES=134217728", "KAFKA_LOG_CLEANER_ENABLE=false"}},
-		{name: "partitions", run: (*flood).partitions},
-		{name: "connections", run: (*flood).connections},
-		{name: "connections with TLS", run: (*flood).connections, environment: secure, tls: secureClient},
-		{name: "slow producers", run: (*flood).slowProducers},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			for round, signal := range []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM} {
-				f.t, f.tls, f.restarted = t, c.tls, round > 0
-				environment := append([]string{"KAFKA_LOG_CLEANER_BACKOFF_MS=200"}, c.environment...)
-				if !f.restarted {
-					environment = append(environment, c.first...)
-				}
-				f.broker = start(t, filepath.Join(dir, "node"), addresses[0], environment, "--topic", fmt.Sprint("orders:", floodPartitions),
-					"--topic", "state:1:cleanup.policy=compact:segment.ms=500:min.cleanable.dirty.ratio=0.01:max.compaction.lag.ms=1000")
-				_, err := f.broker.Ready()
-				must(t, err)
-				f.conn, err = f.dial()
-				must(t, err)
-				f.checkRegular()
-				c.run(f)
-				f.checkRegular()
-				f.conn.Close()
-				f.broker.stop(t, signal)
-			}
-		})
+	return &flood{dir: filepath.Join(dir, "node"), address: addresses[0]}
+}
+
+// twice runs a case, kills the broker, and runs the case again. The clients that were there first must go on all the
+// time.
+func (f *flood) twice(t *testing.T, c floodCase) {
+	for round, signal := range []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM} {
+		f.t, f.tls, f.restarted = t, c.tls, round > 0
+		environment := append([]string{"KAFKA_LOG_CLEANER_BACKOFF_MS=200"}, c.environment...)
+		if !f.restarted {
+			environment = append(environment, c.first...)
+		}
+		f.broker = start(t, f.dir, f.address, environment, "--topic", fmt.Sprint("orders:", floodPartitions),
+			"--topic", "state:1:cleanup.policy=compact:segment.ms=500:min.cleanable.dirty.ratio=0.01:max.compaction.lag.ms=1000")
+		_, err := f.broker.Ready()
+		must(t, err)
+		f.conn, err = f.dial()
+		must(t, err)
+		f.checkRegular()
+		c.run(f)
+		f.checkRegular()
+		f.conn.Close()
+		f.broker.stop(t, signal)
 	}
 }
 
@@ -80,12 +123,15 @@ const floodPartitions = 20
 
 // flood is the clients of TestFloods.
 type flood struct {
+	dir       string
+	address   netip.AddrPort
 	t         *testing.T
 	broker    *process
 	restarted bool // the broker has had this flood before
 	tls       *tls.Config
 	conn      conn
 	serial    int // makes names unique
+	taken     int // by the last flood before its restart
 
 	regular  batch.Producer // the client that was there first
 	sequence int32          // of its next batch
@@ -157,7 +203,8 @@ func (f *flood) checkRegular() {
 	t := f.t
 	t.Helper()
 	if f.last == nil {
-		resp := ask[*kmsg.InitProducerIDResponse](t, f.conn, initRequest(nil))
+		// The first id is 0, whose first batch is recognized as a retry only until it is compacted.
+		resp := askAll[*kmsg.InitProducerIDResponse](t, f.conn, 2, func(int) kmsg.Request { return initRequest(nil) })[1]
 		must(t, kerr.ErrorForCode(resp.ErrorCode))
 		f.regular = batch.Producer{ID: resp.ProducerID, Epoch: resp.ProducerEpoch}
 	} else if a := f.produce("state", f.last); a.ErrorCode != 0 || a.BaseOffset != f.lastAt {
@@ -173,7 +220,7 @@ func (f *flood) checkRegular() {
 }
 
 // untilRefused calls add, which tries to add n things and returns their error codes, until all are refused with the
-// code want. After the restart, the store must take almost nothing.
+// code want. After the restart, the store must take less, although a restart halves the memory of a producer.
 func (f *flood) untilRefused(n int, want *kerr.Error, add func() []int16) {
 	t, added := f.t, 0
 	for refusals := 0; refusals < 2; {
@@ -181,7 +228,7 @@ func (f *flood) untilRefused(n int, want *kerr.Error, add func() []int16) {
 		for _, code := range add() {
 			if code == 0 {
 				added++
-			} else if code != want.Code && code != kerr.CoordinatorNotAvailable.Code {
+			} else if code != want.Code && code != kerr.CoordinatorNotAvailable.Code && code != kerr.NotEnoughReplicas.Code {
 				t.Fatalf("after %d, the error is %v, want %v", added, kerr.ErrorForCode(code), want)
 			}
 		}
@@ -193,57 +240,123 @@ func (f *flood) untilRefused(n int, want *kerr.Error, add func() []int16) {
 		time.Sleep(time.Second) // The broker also refuses for a moment, until it has measured its state.
 	}
 	t.Logf("the broker has taken %d", added)
-	if (f.restarted && added > n) || (!f.restarted && added == 0) {
+	if !f.logs("a limit is nearly reached") {
+		t.Error("the broker has not warned")
+	}
+	if !f.restarted {
+		f.taken = added
+	}
+	if (f.restarted && added > f.taken*2/3+n) || f.taken == 0 {
 		t.Errorf("the broker has taken %d; it has been restarted: %t", added, f.restarted)
 	}
 }
 
 func (f *flood) offsets() {
 	const n = 100
-	f.untilRefused(n, kerr.InvalidCommitOffsetSize, func() (codes []int16) {
-		for _, r := range askAll[*kmsg.OffsetCommitResponse](f.t, f.conn, n, func(int) kmsg.Request { return commitRequest(f.name()) }) {
-			codes = append(codes, r.Topics[0].Partitions[0].ErrorCode)
-		}
-		return codes
-	})
+	f.untilRefused(n, kerr.InvalidCommitOffsetSize, func() []int16 { return f.addGroups(n, floodPartitions) })
+}
+
+func (f *flood) groups() {
+	const n = 100
+	f.untilRefused(n, kerr.InvalidCommitOffsetSize, func() []int16 { return f.addGroups(n, 1) })
 }
 
 func (f *flood) transactionalIDs() {
 	const n = 100
-	f.untilRefused(n, kerr.CoordinatorNotAvailable, func() (codes []int16) {
-		next := func(int) kmsg.Request { return initRequest(new(f.name() + strings.Repeat("-", 500))) }
-		for _, r := range askAll[*kmsg.InitProducerIDResponse](f.t, f.conn, n, next) {
-			codes = append(codes, r.ErrorCode)
-		}
-		return codes
-	})
+	f.untilRefused(n, kerr.PolicyViolation, func() []int16 { return f.addIDs(n) })
 }
 
 // producers creates a producer for every two batches to each partition, which is when a producer takes most memory.
 func (f *flood) producers() {
 	const n = 100
-	f.untilRefused(n, kerr.CoordinatorLoadInProgress, func() (codes []int16) {
-		var ids []int64
-		for _, r := range askAll[*kmsg.InitProducerIDResponse](f.t, f.conn, n, func(int) kmsg.Request { return initRequest(nil) }) {
-			codes = append(codes, r.ErrorCode)
-			if r.ErrorCode == 0 {
-				ids = append(ids, r.ProducerID)
-			}
-		}
-		askAll[*kmsg.ProduceResponse](f.t, f.conn, 2*len(ids), func(i int) kmsg.Request {
-			o := batch.BuilderOptions{Producer: batch.Producer{ID: ids[i/2]}, BaseSequence: int32(i % 2)}
-			return produceRequest("orders", floodPartitions, f.build(o, nil))
-		})
-		return codes
-	})
+	f.untilRefused(n, kerr.PolicyViolation, func() []int16 { return f.addProducers(n, "orders", floodPartitions, 2) })
+}
+
+// producersOf puts all producers into one partition, where snapshots and the cleaner copy them.
+func (f *flood) producersOf(topic string) {
+	const n = 500
+	f.untilRefused(n, kerr.PolicyViolation, func() []int16 { return f.addProducers(n, topic, 1, 1) })
 }
 
 func (f *flood) partitions() {
-	f.untilRefused(1, kerr.PolicyViolation, func() []int16 {
-		topic := kmsg.CreateTopicsRequestTopic{Topic: f.name(), NumPartitions: 250, ReplicationFactor: 1}
-		req := &kmsg.CreateTopicsRequest{Version: 7, TimeoutMillis: 60_000, Topics: []kmsg.CreateTopicsRequestTopic{topic}}
-		return []int16{ask[*kmsg.CreateTopicsResponse](f.t, f.conn, req).Topics[0].ErrorCode}
-	})
+	f.untilRefused(1, kerr.PolicyViolation, func() []int16 { return []int16{f.addTopic(f.name(), 50)} })
+}
+
+// The next four methods try to add state, and return the error codes.
+
+func (f *flood) addGroups(n, partitions int) (codes []int16) {
+	next := func(int) kmsg.Request {
+		req := commitRequest(f.name())
+		req.Topics[0].Partitions = req.Topics[0].Partitions[:partitions]
+		return req
+	}
+	for _, r := range askAll[*kmsg.OffsetCommitResponse](f.t, f.conn, n, next) {
+		codes = append(codes, r.Topics[0].Partitions[0].ErrorCode)
+	}
+	return codes
+}
+
+func (f *flood) addIDs(n int) (codes []int16) {
+	for _, r := range askAll[*kmsg.InitProducerIDResponse](f.t, f.conn, n, func(int) kmsg.Request { return initRequest(new(f.name())) }) {
+		codes = append(codes, r.ErrorCode)
+	}
+	return codes
+}
+
+// addProducers lets each producer write so many batches to every partition.
+func (f *flood) addProducers(n int, topic string, partitions int32, batches int) (codes []int16) {
+	var ids []int64
+	for _, r := range askAll[*kmsg.InitProducerIDResponse](f.t, f.conn, n, func(int) kmsg.Request { return initRequest(nil) }) {
+		if r.ErrorCode == 0 {
+			ids = append(ids, r.ProducerID)
+		} else {
+			codes = append(codes, r.ErrorCode)
+		}
+	}
+	for i, r := range askAll[*kmsg.ProduceResponse](f.t, f.conn, batches*len(ids), func(i int) kmsg.Request {
+		o := batch.BuilderOptions{Producer: batch.Producer{ID: ids[i/batches]}, BaseSequence: int32(i % batches)}
+		return produceRequest(topic, partitions, f.build(o, nil))
+	}) {
+		if i%batches == 0 {
+			codes = append(codes, r.Topics[0].Partitions[partitions-1].ErrorCode)
+		}
+	}
+	return codes
+}
+
+// addTopic also writes to each partition, because an empty one takes less memory.
+func (f *flood) addTopic(name string, partitions int32) int16 {
+	topic := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: partitions, ReplicationFactor: 1}
+	req := &kmsg.CreateTopicsRequest{Version: 7, TimeoutMillis: 60_000, Topics: []kmsg.CreateTopicsRequestTopic{topic}}
+	if code := ask[*kmsg.CreateTopicsResponse](f.t, f.conn, req).Topics[0].ErrorCode; code != 0 {
+		return code
+	}
+	written := ask[*kmsg.ProduceResponse](f.t, f.conn, produceRequest(name, partitions, f.build(batch.Plain, nil)))
+	return written.Topics[0].Partitions[partitions-1].ErrorCode
+}
+
+// served fails the test if any code is an error.
+func (f *flood) served(what string, codes ...int16) {
+	f.t.Helper()
+	for _, code := range codes {
+		if code != 0 {
+			f.t.Fatalf("%s: %v", what, kerr.ErrorForCode(code))
+		}
+	}
+}
+
+// checkNewcomers checks that there is room for new clients of the kinds that a flood has not added.
+func (f *flood) checkNewcomers(flooded string) {
+	for kind, add := range map[string]func() []int16{
+		"groups":            func() []int16 { return f.addGroups(100, floodPartitions) },
+		"transactional ids": func() []int16 { return f.addIDs(100) },
+		"producers":         func() []int16 { return f.addProducers(100, "orders", floodPartitions, 1) },
+		"partitions":        func() []int16 { return []int16{f.addTopic(f.name(), 50)} },
+	} {
+		if !strings.HasPrefix(flooded, kind) {
+			f.served("new "+kind, add()...)
+		}
+	}
 }
 
 // packed returns a small batch whose records decompress to nearly so many MiB.
@@ -268,8 +381,8 @@ func (f *flood) awaitCleaning(offset int64) {
 }
 
 func (f *flood) compressed() {
-	if code := f.produce("state", f.packed(120)).ErrorCode; code != kerr.MessageTooLarge.Code {
-		f.t.Errorf("a batch of 120 MiB gets the code %d", code)
+	if code := f.produce("state", f.packed(129)).ErrorCode; code != kerr.MessageTooLarge.Code {
+		f.t.Errorf("a batch of 129 MiB gets the code %d", code)
 	}
 	a := f.produce("state", f.packed(*limitMiB/32))
 	must(f.t, kerr.ErrorForCode(a.ErrorCode))
@@ -313,6 +426,7 @@ func (f *flood) connections() {
 		}
 		if err != nil {
 			f.t.Logf("the broker has taken %d connections: %v", n, err)
+			f.checkRegular()
 			if n < 200 || !f.logs("(max.connections)") {
 				f.t.Errorf("connection %d was not refused because of the limit", n)
 			}

@@ -93,6 +93,10 @@ func (e exposition) broker(m *broker.Metrics) {
 	for limit, n := range m.LimitRefusals {
 		refusals(float64(n), limit)
 	}
+	used := e.family("oncelog_limit_used_ratio", gauge, "Part of a limit of what clients can make the broker keep that is in use. New ones are refused from 1 on.", "limit")
+	for limit, ratio := range m.LimitUse {
+		used(ratio, limit)
+	}
 	e.number("oncelog_logins_refused_total", counter, "Failed authentication attempts.", float64(m.LoginsRefused))
 	e.number("oncelog_request_memory_bytes", gauge, "Memory charged to queued.max.request.bytes.", float64(m.MemoryBytes))
 	e.number("oncelog_received_bytes_total", counter, "Bytes of requests.", float64(m.ReceivedBytes))

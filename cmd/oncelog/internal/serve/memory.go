@@ -137,7 +137,7 @@ func (s *serving) fit() {
 			}
 		}
 	}
-	s.fitLimits()
+	s.options.Limits.StateBytes = s.limit.stateBytes()
 	if s.tier.URL != "" {
 		needed += manager.CheckMemory(s.options.Store.Tier.CacheBytes)
 	}
@@ -155,6 +155,10 @@ func (s *serving) fit() {
 func (s *serving) warn(format string, args ...any) {
 	s.warnings = append(s.warnings, fmt.Sprintf(format, args...))
 }
+
+// stateBytes returns the budget for what clients can make the broker keep. The rest of the limit is for buffers and
+// garbage.
+func (l *memoryLimit) stateBytes() int { return int(min(l.bytes/2, math.MaxInt)) }
 
 // apply gives Go's runtime its limit. Call the result at the end.
 func (l *memoryLimit) apply() (undo func()) {
@@ -174,5 +178,6 @@ func (l *memoryLimit) log(logger *slog.Logger) {
 	if l.goBytes == math.MaxInt64 {
 		goLimit = "off"
 	}
-	logger.Info("sized the buffers for the memory limit", append([]any{"limit", l.bytes, "source", l.source, "go_limit", goLimit}, l.sizes...)...)
+	args := append([]any{"limit", l.bytes, "source", l.source, "go_limit", goLimit}, l.sizes...)
+	logger.Info("sized the buffers for the memory limit", append(args, "state_budget", l.stateBytes())...)
 }

@@ -107,6 +107,7 @@ func TestFit_ExplicitWins(t *testing.T) {
 	for flags, more := range map[string]string{"": "oncelog.tail.bytes=67108864", asNode: "oncelog.cluster.buffer.bytes=67108864"} {
 		flags += "--tier s3://logs/a"
 		s, unlimited := fitted(t, 256*mib, file+more, flags), fitted(t, "max", file+more, flags)
+		s.options.Limits.StateBytes = 0 // Each kind has a limit of its own.
 		if !reflect.DeepEqual(s.options, unlimited.options) || len(s.limit.sizes) > 0 {
 			t.Errorf("the limit sets %v", s.limit.sizes)
 		}
