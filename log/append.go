@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Origin identifies the kind of writer that appends a batch.
@@ -31,7 +32,7 @@ type AppendOptions struct {
 	// Origin is the kind of writer. The default is OriginClient.
 	Origin Origin
 	// Guard is the result of Log.Guard. A transaction's first batch in this log needs it.
-	Guard producerstate.Guard
+	Guard storage.Guard
 	// Durability makes this append wait for a stronger mode than that of the log. It does not change when
 	// readers see the batch.
 	Durability Durability

@@ -5,8 +5,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/log/internal/epochs"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // EpochsName is the name of Kafka's file of leader epochs.
@@ -55,7 +55,7 @@ func (l *Log) EpochFor(offset int64) int32 {
 
 // Epochs returns the known leader epochs and their first offsets, oldest first. The slice belongs to the
 // caller.
-func (l *Log) Epochs() []checkpoint.EpochEntry { return slices.Clone(l.epochs.Shown(l.front.LogEnd())) }
+func (l *Log) Epochs() []storage.EpochEntry { return slices.Clone(l.epochs.Shown(l.front.LogEnd())) }
 
 // BeginEpoch begins a leader epoch at the log end, and returns when that is durable. All later batches get this
 // epoch. Beginning the current epoch again changes nothing, and an older epoch gets ErrStaleLeaderEpoch. After

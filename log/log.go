@@ -190,14 +190,14 @@ func (l *Log) Failed() error { return l.life.latched() }
 
 // Producers returns the state of every producer that the log remembers, in no particular order. Appends wait
 // meanwhile, so it is meant for tools.
-func (l *Log) Producers() []producerstate.Info {
+func (l *Log) Producers() []storage.ProducerInfo {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	return slices.Collect(l.table.All())
 }
 
 // Producer returns the state of the producer with this id. It returns false if the log does not know the id.
-func (l *Log) Producer(id int64) (producerstate.Info, bool) {
+func (l *Log) Producer(id int64) (storage.ProducerInfo, bool) {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	return l.table.Info(id)
@@ -205,7 +205,7 @@ func (l *Log) Producer(id int64) (producerstate.Info, bool) {
 
 // Ongoing returns the ongoing transactions, ordered by their first offsets. Appends wait meanwhile, which can
 // take milliseconds if there are very many.
-func (l *Log) Ongoing() []producerstate.OngoingTxn {
+func (l *Log) Ongoing() []storage.OngoingTxn {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	return slices.Collect(l.table.Ongoing())
@@ -214,7 +214,7 @@ func (l *Log) Ongoing() []producerstate.OngoingTxn {
 // FirstOngoing returns the ongoing transaction with the lowest first offset, which limits the
 // last stable offset, or false if there is none. Its cost does not depend on the number of
 // transactions.
-func (l *Log) FirstOngoing() (first producerstate.OngoingTxn, open bool) {
+func (l *Log) FirstOngoing() (first storage.OngoingTxn, open bool) {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	for t := range l.table.Ongoing() {
@@ -237,7 +237,7 @@ func (l *Log) HasOngoing(p batch.Producer) bool {
 //
 // needed is false if the transaction is already ongoing in this log. Set tv2 for a producer that uses version 2
 // of Kafka's transaction protocol.
-func (l *Log) Guard(p batch.Producer, baseSequence int32, tv2 bool) (g producerstate.Guard, needed bool, err error) {
+func (l *Log) Guard(p batch.Producer, baseSequence int32, tv2 bool) (g storage.Guard, needed bool, err error) {
 	if err := l.writable(); err != nil {
 		return 0, false, err
 	}

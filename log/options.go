@@ -150,7 +150,7 @@ type Options struct {
 	// after the event.
 	Events func(Event)
 	// FS is the file system, such as an oncelog.MemFS in a test. The default is that of the machine.
-	FS vfs.FS
+	FS storage.FS
 
 	// Dir is the directory of the log. Open sets it.
 	Dir string

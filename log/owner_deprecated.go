@@ -35,6 +35,8 @@ func (o Owner) Append(ctx context.Context, b batch.Batch, options AppendOptions)
 }
 
 // AppendTo does the same as Append, and stores the result in *a.
+//
+// Deprecated: only a store needs this.
 func (o Owner) AppendTo(ctx context.Context, a *Appended, b batch.Batch, options *AppendOptions, _ owner.Built) error {
 	if err := o.Log.stateOfStore(); err != nil {
 		return err
@@ -102,6 +104,8 @@ func (o Owner) BeginCopy() *Copy {
 
 // Refusals returns the refused batches that the log expects to be sent again, for the log that
 // replaces it.
+//
+// Deprecated: only a store needs this.
 func (o Owner) Refusals() producerstate.Refusals { return held{o.Log}.Refusals() }
 
 // Stalled returns what the longest waiting operation waits for, and since when. now is the

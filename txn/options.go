@@ -65,6 +65,8 @@ type Options struct {
 	// Now returns the current time. The default is time.Now.
 	Now func() time.Time
 	// Clock measures timeouts and expiration. A store sets it. The default is a clock that uses Now.
+	//
+	// Deprecated: only a store needs this.
 	Clock *clock.Clock
 	// Events is called for each event, unless it is nil. It runs without a lock held, but must not call the
 	// coordinator.

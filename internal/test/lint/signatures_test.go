@@ -1,0 +1,103 @@
+package lint
+
+import (
+	"go/ast"
+	"go/token"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// TestAPI_PublicSignatures fails if the documentation of a public package shows a name from an internal one, which
+// a program can neither look up nor write. Deprecated declarations are left as they are.
+func TestAPI_PublicSignatures(t *testing.T) {
+	for _, s := range load(t) {
+		if !s.isTest() && slices.Contains(public, s.pkg()) {
+			for _, name := range internalNames(s) {
+				t.Errorf("%s: %s; use a public name for that type", s.path, name)
+			}
+		}
+	}
+
+	sample, err := parse("log/x.go", []byte(`package log
+import "`+module+`/internal/vfs"
+type Options struct { FS vfs.FS; file vfs.File }
+func (l *Log) Open() (vfs.File, error) { return vfs.Machine().Open("") }
+func (h held) Open() vfs.File
+// Deprecated: use Options.
+func Old(vfs.FS)
+`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, want := internalNames(sample), []string{"Options has vfs.FS", "Log.Open has vfs.File"}; !slices.Equal(got, want) {
+		t.Errorf("the sample has %q, want %q", got, want)
+	}
+}
+
+// internalNames lists the types of internal packages that the exported declarations of a file name.
+func internalNames(s *source) (found []string) {
+	internal := map[string]bool{}
+	for _, i := range s.file.Imports {
+		imported, _ := strconv.Unquote(i.Path.Value)
+		name := path.Base(imported)
+		if i.Name != nil {
+			name = i.Name.Name
+		}
+		internal[name] = strings.Contains(imported, "/internal/")
+	}
+	check := func(declared string, typ ast.Expr, comments ...*ast.CommentGroup) {
+		isHidden := func(part string) bool { return !token.IsExported(part) }
+		if typ == nil || slices.ContainsFunc(strings.Split(declared, "."), isHidden) || isDeprecated(comments...) {
+			return
+		}
+		hidden := hiddenFields(typ)
+		ast.Inspect(typ, func(n ast.Node) bool {
+			if selector, ok := n.(*ast.SelectorExpr); ok {
+				if pkg, ok := selector.X.(*ast.Ident); ok && internal[pkg.Name] {
+					found = append(found, declared+" has "+pkg.Name+"."+selector.Sel.Name)
+				}
+			}
+			return !hidden[n]
+		})
+	}
+	for _, d := range s.file.Decls {
+		switch d := d.(type) {
+		case *ast.FuncDecl:
+			check(funcName(d), d.Type, d.Doc)
+		case *ast.GenDecl:
+			for _, spec := range d.Specs {
+				switch spec := spec.(type) {
+				case *ast.TypeSpec:
+					_, isNamed := spec.Type.(*ast.SelectorExpr) // A type that is defined from another one has its own name.
+					if !isNamed || spec.Assign.IsValid() {
+						check(spec.Name.Name, spec.Type, d.Doc, spec.Doc)
+					}
+				case *ast.ValueSpec:
+					check(spec.Names[0].Name, spec.Type, d.Doc, spec.Doc)
+				}
+			}
+		}
+	}
+	return found
+}
+
+// hiddenFields returns the fields of the structs in a type that are unexported or deprecated.
+func hiddenFields(typ ast.Expr) map[ast.Node]bool {
+	hidden := map[ast.Node]bool{}
+	for n := range ast.Preorder(typ) {
+		if s, ok := n.(*ast.StructType); ok {
+			for _, f := range s.Fields.List {
+				isUnexported := len(f.Names) > 0 && !slices.ContainsFunc(f.Names, (*ast.Ident).IsExported)
+				hidden[f] = isUnexported || isDeprecated(f.Doc, f.Comment)
+			}
+		}
+	}
+	return hidden
+}
+
+func isDeprecated(comments ...*ast.CommentGroup) bool {
+	return slices.ContainsFunc(comments, func(c *ast.CommentGroup) bool { return strings.Contains("\n"+c.Text(), "\nDeprecated: ") })
+}
