@@ -96,7 +96,7 @@ BUG_TESTS = ./internal/cluster/raftlog ./internal/partition/wal/buffer ./interna
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 .DEFAULT_GOAL := help
-.PHONY: memory docs portable lint-deploy release profile help run cluster cluster-chaos cluster-resume cluster-upgrade clients chaos test test-full bugs test-bugs test-readme test-peers test-sql kill-sql tier test-arm64 race fuzz sim liveness stress stress-fallbacks kill power-loss kernels interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka bench-cluster bench-tier bench-model model-programs bench-programs bench-publish bench-tables cover clean
+.PHONY: memory docs portable lint-deploy release profile help run cluster cluster-chaos cluster-resume cluster-upgrade clients chaos test test-full bugs test-bugs test-readme test-peers test-sql kill-sql tier test-arm64 race fuzz sim liveness stress stress-fallbacks kill power-loss kernels interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-raft bench-kafka bench-cluster bench-tier bench-model model-programs bench-programs bench-publish bench-tables cover clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { line = sprintf("  make %-16s", $$1); n = split($$2, words, " "); \
@@ -142,11 +142,14 @@ test-bugs: bugs ## check that the tests find the seeded bugs, except those that 
 test-readme: ## run the README's commands unshortened, in a fresh clone of the last commit
 	$(GO) test -count=1 -timeout 0 -v ./internal/test/readme -readme.full
 
-test-peers: ## check bench/peers with all the logs that it measures: builds for minutes
+test-peers: ## check bench/peers and bench/raftstore with all the logs that they measure: builds for minutes
 	cd bench/peers && $(GO) mod tidy -diff
 	cd bench/peers && GOOS=linux GOARCH=amd64 $(GO) vet ./...
 	cd bench/peers && GOOS=linux GOARCH=arm64 $(GO) vet ./...
 	cd bench/peers && $(GO) test ./...
+	cd bench/raftstore && $(GO) mod tidy -diff
+	cd bench/raftstore && $(GO) vet ./...
+	cd bench/raftstore && $(GO) test -tags $(TAGS) ./...
 
 test-sql: ## test package sqltx against PostgreSQL and SQLite, which are installed if necessary
 	@scripts/install-databases.sh
@@ -245,6 +248,7 @@ vet: bugs ## go vet: all packages for amd64 with the build tags and the seeded b
 	GOOS=linux GOARCH=arm64 $(GO) vet $(UNOPTIMIZED) $$($(GO) list -f '{{if .SFiles}}{{.ImportPath}}{{end}}' ./...)
 	GOOS=linux GOARCH=amd64 $(GO) vet $(OURS_UNOPTIMIZED) -tags '$(TAGS) plant interop differential' $(BUGS) $(PKG)
 	cd bench/peers && $(GO) vet -tags '$(TAGS) few' ./...
+	cd bench/raftstore && $(GO) vet -tags '$(TAGS) few' ./...
 	cd $(DATABASES) && $(GO) vet $(OURS_UNOPTIMIZED) -tags '$(DATABASE_TAGS) plant' $(BUGS) ./...
 
 tidy: ## fail if go mod tidy would change a go.mod
@@ -260,6 +264,7 @@ docs: ## regenerate the reference pages and the README's results; make test fail
 staticcheck: ## run staticcheck, which is downloaded if necessary
 	$(GO) run $(STATICCHECK) -tags $(TAGS) $(PKG)
 	cd bench/peers && $(GO) run $(STATICCHECK) -tags '$(TAGS) few' ./...
+	cd bench/raftstore && $(GO) run $(STATICCHECK) -tags '$(TAGS) few' ./...
 	cd $(DATABASES) && $(GO) run $(STATICCHECK) -tags '$(DATABASE_TAGS)' ./...
 
 bench: ## benchmarks, for benchstat: BENCH=regexp COUNT=n BENCHTIME=t PKG=packages
@@ -271,6 +276,9 @@ bench-suite: ## measure the engine and the limits of this machine: PROFILE=quick
 bench-peers: FORMAT = text
 bench-peers: ## the same work with oncelog and the logs that a Go program could use instead: DIR=dir FORMAT=markdown HTML=page SAVE=file
 	@cd bench/peers && $(GO) run . -dir $(abspath $(DIR)) -o $(FORMAT) -html '$(if $(HTML),$(abspath $(HTML)))' -save '$(if $(SAVE),$(abspath $(SAVE)))'
+
+bench-raft: ## test a LogStore for hashicorp/raft on one log, and compare it with raft-wal: DIR=dir BENCH=regexp COUNT=n BENCHTIME=t
+	cd bench/raftstore && TMPDIR='$(abspath $(DIR))' $(GO) test -timeout 2h -bench '$(BENCH)' -benchtime $(BENCHTIME) -count $(COUNT) .
 
 bench-kafka: ## oncelog serve beside Apache Kafka and kfake, with the same client: DIR=dir KAFKA_VERSION=4.1.2 HTML=page SAVE=file WITH=file CLUSTER=1
 	@cd bench/peers && KAFKA_VERSION=$(firstword $(KAFKA_VERSION)) $(GO) run ./brokers -dir $(abspath $(DIR)) \

@@ -4,7 +4,7 @@
 #   scripts/test.sh sampled|full TAGS PACKAGE...
 #
 # With "sampled", long tests try a sample of their cases (see internal/test/sample). With "full", they
-# try all cases, and the tests of bench/peers and the short tests of seeded bugs run too.
+# try all cases, and the tests of the modules in bench and the short tests of seeded bugs run too.
 #
 # JOBS is how many packages are compiled or tested at once. The exit status is 1 if a test fails.
 set -euo pipefail
@@ -78,6 +78,7 @@ if [[ -n $(selected ./log) ]]; then
 fi
 if [[ $mode == full && $* == ./... ]]; then
 	start test -C bench/peers -vet=off -tags few ./...
+	start test -C bench/raftstore -vet=off -tags "$tags,few" ./...
 fi
 mapfile -t seeded < <(selected ./internal/partition/wal/buffer ./internal/cluster/replica ./internal/test/clustersim ./internal/test/stress)
 if [[ $mode == full && ${#seeded[@]} -gt 0 ]]; then

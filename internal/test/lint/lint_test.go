@@ -90,7 +90,8 @@ func TestRules_Module(t *testing.T) {
 // TestRules_PeersAreFormatted applies gofmt and the order of imports to the nested modules.
 func TestRules_PeersAreFormatted(t *testing.T) {
 	peers, databases := filepath.Join(root, "bench", "peers"), filepath.Join(root, "internal", "test", "databases")
-	for _, s := range slices.Concat(loadModule(t, peers), loadModule(t, databases)) {
+	raftStore := filepath.Join(root, "bench", "raftstore")
+	for _, s := range slices.Concat(loadModule(t, peers), loadModule(t, raftStore), loadModule(t, databases)) {
 		for _, complaint := range slices.Concat(checkFormat(s), checkImportGroups(s)) {
 			t.Error(complaint)
 		}
