@@ -106,10 +106,24 @@ func (p *loader) applyCut(c logscan.Cut, e *Event) error {
 		defer lock.Unlock()
 		err = p.saveCut(c, e, p.moveBytes)
 	}
+	if vfs.IsFull(err) && !p.given.isInStore() {
+		err = cutWithoutCopy(c, e, segment.NoSpace(err))
+	}
 	if err != nil {
 		return err
 	}
 	return p.cutFile(c, e)
+}
+
+// cutWithoutCopy decides on a cut for whose copy a log without a store has no space. Such a log has no reserve, so it
+// gives up the rest of an interrupted write. It never gives up a whole batch, which may have been acknowledged.
+func cutWithoutCopy(c logscan.Cut, e *Event, cause error) error {
+	if c.ValidAfter {
+		return fmt.Errorf("whole batches follow an incomplete one at offset %d, and must be saved before they are cut; "+
+			"free some space on the disk, or read with Options.ReadOnly: %w", c.Offset, cause)
+	}
+	e.Err = fmt.Errorf("%w; no copy was saved: %w", e.Err, cause)
+	return nil
 }
 
 // cutFile removes the bytes of a cut from the log, after it has made the name of their copy durable.

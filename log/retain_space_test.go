@@ -78,9 +78,7 @@ func TestFullDisk_OpensReadsAndDeletes(t *testing.T) {
 						want.LogEnd -= 2
 					}
 				case 2:
-					if _, err := l.Close(ctx); !errors.Is(err, ErrNoSpace) {
-						succeed(t, err)
-					}
+					succeed(t, second(l.Close(ctx)))
 					mem.SetCapacity(mem.Used())
 					l = openWAL(t, mem, config)
 				case 3:

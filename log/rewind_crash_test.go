@@ -2,15 +2,18 @@ package log
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"strings"
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // walModel is a naive write-ahead log.
@@ -40,6 +43,10 @@ type walHistory struct {
 	log     *Log
 	model   walModel
 	crashes []left // what the crashes during the current call have left
+
+	// fillsDisk makes another program take all free space before some calls and recoveries. Producer snapshots may
+	// then be missing, which is reported although the log has no producers.
+	fillsDisk bool
 }
 
 // TestWriteAheadLog_PowerLoss checks the promises of AppendRecords, Rewind, DeleteRecords and Reset after crashes.
@@ -48,6 +55,7 @@ func TestWriteAheadLog_PowerLoss(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			h := &walHistory{T: t, random: rand.New(rand.NewPCG(seed, 75)), mem: vfs.NewMem()}
+			h.fillsDisk = seed%5 >= 3
 			h.options.Replicated = seed%4 == 3
 			h.options.Config = Config{
 				Durability:         []Durability{DurabilityFsync, DurabilityOS}[seed/4%2],
@@ -84,7 +92,9 @@ func (h *walHistory) step() {
 	h.crashes = nil
 	before := h.model.outcome()
 	h.model.records = maps.Clone(h.model.records)
+	h.mayFill(h.mem)
 	name, between := h.call(before)
+	h.mem.SetCapacity(0)
 	during := h.crashes
 	after := h.model.outcome()
 	h.Logf("%s: %d to %d", name, h.model.start, h.model.end)
@@ -106,6 +116,13 @@ func (h *walHistory) step() {
 	}
 }
 
+func (h *walHistory) mayFill(mem *vfs.Mem) {
+	mem.SetCapacity(0)
+	if h.fillsDisk && h.random.IntN(2) == 0 {
+		mem.SetCapacity(mem.Used())
+	}
+}
+
 // call makes a random call. It returns the states that a crash may leave besides those before and after the call.
 func (h *walHistory) call(before walOutcome) (name string, between walOutcome) {
 	ctx, m := h.Context(), &h.model
@@ -113,7 +130,11 @@ func (h *walHistory) call(before walOutcome) (name string, between walOutcome) {
 	switch h.random.IntN(12) {
 	case 0, 1:
 		offset := max(m.start, m.end-h.random.Int64N(1<<h.random.IntN(7)))
-		succeed(h.T, h.log.Rewind(ctx, offset))
+		err := h.log.Rewind(ctx, offset)
+		if h.fillsDisk && isTemporary(err) {
+			return "refused rewind", between
+		}
+		succeed(h.T, err)
 		m.end, m.durable, m.committed = offset, min(m.durable, offset), min(m.committed, offset)
 		between.endMin = m.durable
 		return "rewind", between
@@ -129,9 +150,11 @@ func (h *walHistory) call(before walOutcome) (name string, between walOutcome) {
 		m.start, m.durable = offset, max(m.durable, offset)
 		return "delete", between
 	case 5:
-		succeed(h.T, second(h.log.Checkpoint(ctx)))
+		if _, err := h.log.Checkpoint(ctx); !h.fillsDisk || !isTemporary(err) {
+			succeed(h.T, err)
+			m.durable = m.end
+		}
 		succeed(h.T, second(h.log.Retain(ctx)))
-		m.durable = m.end
 		return "checkpoint", between
 	case 6:
 		succeed(h.T, second(h.log.Close(ctx)))
@@ -139,6 +162,7 @@ func (h *walHistory) call(before walOutcome) (name string, between walOutcome) {
 		m.durable = m.end
 		return "reopen", between
 	}
+	h.mem.SetCapacity(0)
 	h.append()
 	between.endMax, between.records = m.end, m.records
 	return "append", between
@@ -175,12 +199,17 @@ func (h *walHistory) recover(mem *vfs.Mem, allowed ...walOutcome) {
 	o := h.options
 	o.FS, o.Workers = mem, ManualWorkers()
 	o.Events = func(e Event) {
-		if e.Kind == EventPointBeyondEnd || e.Kind == EventProducerStateLost {
+		if e.Kind == EventPointBeyondEnd || (e.Kind == EventProducerStateLost && !h.fillsDisk) {
 			h.Errorf("recovery reports %v", e)
 		}
 	}
 	h.verify(mem)
+	h.mayFill(mem)
 	l, err := Open("wal", o)
+	mem.SetCapacity(0)
+	if errors.Is(err, ErrNoSpace) && strings.Contains(err.Error(), "whole batches follow") {
+		l, err = Open("wal", o)
+	}
 	succeed(h.T, err)
 	f := l.Frontiers()
 	var records map[int64]batch.DraftRecord
@@ -205,8 +234,11 @@ func (h *walHistory) recover(mem *vfs.Mem, allowed ...walOutcome) {
 func (h *walHistory) verify(mem *vfs.Mem) {
 	h.Helper()
 	report, err := Verify(h.Context(), Options{FS: mem, Dir: "wal"}, VerifyOptions{})
-	if err != nil || report.Damage > 0 {
-		h.Fatalf("Verify returns %v: %+v", err, report.Findings)
+	succeed(h.T, err)
+	for _, f := range report.Findings {
+		if f.Severity == storage.SeverityDamage && (f.Kind != storage.FindingSnapshot || !h.fillsDisk) {
+			h.Fatalf("Verify finds %+v", f)
+		}
 	}
 }
 

@@ -186,6 +186,45 @@ func TestRewindAndDelete_CostIndependentOfSize(t *testing.T) {
 	}
 }
 
+// A deletion releases its lock between choosing, recording and showing the new start.
+func TestRewindAndReset_DuringDeletion(t *testing.T) {
+	for _, c := range []struct {
+		cut            string
+		isRecorded     bool
+		cutErr, delErr error
+		start, end     int64
+	}{
+		{cut: "Rewind", delErr: ErrOffsetOutOfRange, start: 0, end: 3},
+		{cut: "Rewind", isRecorded: true, cutErr: ErrOffsetOutOfRange, start: 8, end: 10},
+		{cut: "Reset", delErr: ErrOffsetOutOfRange, start: 3, end: 3},
+		{cut: "Reset", isRecorded: true, delErr: ErrOffsetOutOfRange, start: 3, end: 3},
+	} {
+		mem := vfs.NewMem()
+		l := openWAL(t, mem, Config{})
+		appendDrafts(t, l, 10, "value")
+		cut := func() { wantErr(t, c.cut, cuts[c.cut](l, t.Context(), 3), c.cutErr) }
+		steps := 0
+		pass := startPass{choose: func(_ int, m *startMove) (int64, error) { return m.deleteBelow(8, false) }}
+		pass.each = func(_ int, do func(int)) { // It is called to choose, and then to finish.
+			steps++
+			if steps == 2 && c.isRecorded {
+				cut()
+			}
+			do(0)
+			if steps == 1 && !c.isRecorded {
+				cut()
+			}
+		}
+		wantErr(t, "the deletion", pass.run(t.Context(), []*Log{l})[0].err, c.delErr)
+		succeed(t, second(l.Checkpoint(t.Context())))
+		for _, l := range []*Log{l, openWAL(t, mem.CrashClone(vfs.CrashOptions{}), Config{})} {
+			if f := l.Frontiers(); f.LogStart != c.start || f.LogEnd != c.end {
+				t.Errorf("%+v: the frontiers are %+v", c, f)
+			}
+		}
+	}
+}
+
 // Readers, a search and deletions run while the writer appends, rewinds and resets.
 func TestRewindAndReset_Concurrent(t *testing.T) {
 	ctx, mem, config := t.Context(), vfs.NewMem(), Config{SegmentBytes: 2000, IndexIntervalBytes: 200}
