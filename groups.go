@@ -249,7 +249,7 @@ func (g *Groups) reads(group, topic string) bool {
 	return g.readers[subscription{group, topic}] > 0
 }
 
-// Expire removes offsets older than Options.OffsetsRetention of groups without members. It
+// Expire removes offsets older than Options.OffsetsRetention, if that is set, of groups without members. It
 // keeps an offset while an ongoing transaction commits to the partition, or a Reader of the
 // group for the topic is open. It also removes groups that have had neither members nor offsets
 // for ten minutes. The store calls it every ten minutes.

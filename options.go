@@ -111,7 +111,9 @@ type Options struct {
 	// default is 24 hours.
 	ProducerExpiration time.Duration
 	// OffsetsRetention is the time after which the committed offsets of a group are removed, if the
-	// group has no members and no readers. The default is 7 days.
+	// group has no members and no open Reader. The group then processes its records again. By default
+	// offsets are kept until Groups.Delete, Groups.DeleteOffsets or DeleteTopic removes them. If package
+	// broker opens the store, the default is 7 days, as in Kafka.
 	OffsetsRetention time.Duration
 	// ProducersMax limits the number of producers whose state a partition keeps. Those that have
 	// been idle longest are removed first. By default there is no limit.
@@ -222,7 +224,7 @@ func (o Options) validate() error {
 	case o.CheckpointInterval < 0 || o.CheckpointBytes < 0:
 		return bad("CheckpointInterval is %v, CheckpointBytes %d, want 0 (default) or more", o.CheckpointInterval, o.CheckpointBytes)
 	case o.OffsetsRetention < 0:
-		return bad("OffsetsRetention is %v, want 0 (7 days) or more", o.OffsetsRetention)
+		return bad("OffsetsRetention is %v, want 0 (no limit) or more", o.OffsetsRetention)
 	case o.RetentionInterval < 0 || o.ProducerExpiration < 0:
 		return bad("RetentionInterval is %v, ProducerExpiration %v, want 0 (default) or more", o.RetentionInterval, o.ProducerExpiration)
 	case o.Transactions.TimeoutMax < 0 || o.Transactions.Expiration < 0 || o.Transactions.AbortInterval < 0 || o.Transactions.ExpiryBatch < 0 || o.Transactions.StateRecords < 0:

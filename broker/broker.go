@@ -20,6 +20,7 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/spool"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/internal/store/offsets"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -85,6 +86,7 @@ type Broker struct {
 // Errors: oncelog.ErrInvalidOptions; those of oncelog.Open; those of the network.
 func Start(dir string, o Options) (*Broker, error) {
 	o = o.withDefaults()
+	o.Store.OffsetsRetention = cmp.Or(o.Store.OffsetsRetention, offsets.KafkaRetention)
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"reflect"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -229,6 +230,29 @@ func TestGroup_Expired(t *testing.T) {
 	})
 	if n := b.Store().Groups().MemoryBytes(); n != 0 {
 		t.Errorf("the store has %d bytes of groups", n)
+	}
+}
+
+// TestGroup_OffsetsExpireAfterSevenDays: unlike a store that a program opens, a broker has Kafka's default.
+func TestGroup_OffsetsExpireAfterSevenDays(t *testing.T) {
+	var ahead atomic.Int64
+	now := func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+	b := start(t, "", broker.Options{Store: oncelog.Options{Now: now}})
+	create(t, b, "t", 1)
+	groups := b.Store().Groups()
+	offset := oncelog.OffsetOf(oncelog.TopicPartition{Topic: "t"}, 0)
+	if err := groups.Commit(t.Context(), "g", []oncelog.OffsetCommit{offset}, oncelog.CommitOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	for hour := 1; hour <= 7*24+1; hour++ {
+		ahead.Add(int64(time.Hour))
+		if _, err := groups.Expire(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		kept, err := groups.FetchAll(t.Context(), nil, "g", false)
+		if err != nil || (hour < 7*24 && len(kept) != 1) || (hour > 7*24 && len(kept) != 0) {
+			t.Fatalf("after %d hours, the group has %d offsets: %v", hour, len(kept), err)
+		}
 	}
 }
 

@@ -34,7 +34,7 @@ type Options struct {
 	// Access configures ACLs.
 	Access AccessOptions
 
-	// Store configures the store that Start opens.
+	// Store configures the store that Start opens. Its OffsetsRetention is 7 days by default, as in Kafka.
 	Store oncelog.Options
 	// LogLevel is the level variable of the handler of Store.Logger. If it is set, clients can change
 	// it as the level of the logger "root", and the broker stores their change.

@@ -5,7 +5,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/store/offsets"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
 	"github.com/oncelog/oncelog/internal/store/topicconfig"
 	"github.com/oncelog/oncelog/log"
@@ -20,8 +19,12 @@ var deletingKeys = []string{"cleanup.policy", "retention.ms", "retention.bytes",
 func (d *Dir) DeletingSettings() map[string]string {
 	o := &d.options
 	ms := func(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }
+	offsetsRetention := "unlimited"
+	if o.OffsetsRetention > 0 {
+		offsetsRetention = strconv.FormatFloat(o.OffsetsRetention.Minutes(), 'f', -1, 64)
+	}
 	settings := map[string]string{
-		"offsets.retention.minutes":      strconv.FormatFloat(cmp.Or(o.OffsetsRetention, offsets.DefaultRetention).Minutes(), 'f', -1, 64),
+		"offsets.retention.minutes":      offsetsRetention,
 		"producer.id.expiration.ms":      ms(cmp.Or(o.ProducerExpiration, log.DefaultProducerExpiration)),
 		"transactional.id.expiration.ms": ms(cmp.Or(o.Transactions.Expiration, statetopic.IDExpirationDefault)),
 		"ProducersMax":                   strconv.Itoa(o.ProducersMax),

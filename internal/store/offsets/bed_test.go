@@ -1,6 +1,7 @@
 package offsets
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,6 +58,7 @@ func newBed(t testing.TB, n int, lo log.Options) *bed {
 func (b *bed) store() *Store {
 	o := b.o
 	o.Now = b.clock
+	o.Retention = cmp.Or(o.Retention, KafkaRetention)
 	return New(o, b)
 }
 

@@ -313,17 +313,17 @@ func TestExpireRead(t *testing.T) {
 		}
 		end = now
 	}
-	pass(DefaultRetention/2-time.Hour, 0)
+	pass(KafkaRetention/2-time.Hour, 0)
 	pass(time.Hour, many-2)
 	pass(time.Hour, 0)
 	got := must(b.s.Fetch(ctx, nil, "g", []topic.Partition{part(2)}, FetchOptions{}))[0]
-	if want := (Committed{Partition: part(2), Offset: 2, LeaderEpoch: 7, Metadata: "text", CommitMs: at0 + (DefaultRetention / 2).Milliseconds()}); got != want {
+	if want := (Committed{Partition: part(2), Offset: 2, LeaderEpoch: 7, Metadata: "text", CommitMs: at0 + (KafkaRetention / 2).Milliseconds()}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 	b.end("g", 1, true)
 	b.want("g", 0, 100, 100)
 	b.want("g", 1, 1, 1)
-	b.pass(DefaultRetention)
+	b.pass(KafkaRetention)
 	if n := must(b.s.Expire(ctx, ExpireOptions{})); n != many {
 		t.Errorf("%d expired without a reader, want %d", n, many)
 	}
@@ -350,7 +350,7 @@ func TestExpireJoined(t *testing.T) {
 	b.group("old", "consumer", 0)
 	b.records("new", consumer, []byte{0, 0})
 	seen()
-	b.pass(DefaultRetention)
+	b.pass(KafkaRetention)
 	b.group("old", "consumer", 1)
 	b.records("new", member, []byte{0, 0})
 	end := b.logs[0].Frontiers().LogEnd
@@ -393,7 +393,7 @@ func TestExpire_LongestRetention(t *testing.T) {
 	c := at(0, 7)
 	c.ExpireMs = math.MaxInt64
 	b.commit("g", c)
-	b.pass(2 * DefaultRetention)
+	b.pass(2 * KafkaRetention)
 	must(b.s.Expire(ctx, ExpireOptions{}))
 	b.want("g", 0, 7, 7)
 }

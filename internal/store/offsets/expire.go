@@ -3,6 +3,7 @@ package offsets
 import (
 	"context"
 	"errors"
+	"math"
 	"time"
 )
 
@@ -28,8 +29,12 @@ type ExpireOptions struct {
 // The age of an offset counts from its commit or, if that was later, from when the group lost
 // its last member.
 func (s *Store) Expire(ctx context.Context, o ExpireOptions) (n int, err error) {
-	e := expiry{ExpireOptions: o, now: s.o.Now().UnixMilli(), old: s.o.Ago(s.o.Retention), half: s.o.Ago(s.o.Retention / 2), ago: s.o.Ago}
-	e.emptied = s.o.Ago(min(s.o.Retention, emptyAgeMax))
+	e := expiry{ExpireOptions: o, now: s.o.Now().UnixMilli(), old: math.MinInt64, half: math.MinInt64, emptied: s.o.Ago(emptyAgeMax), ago: s.o.Ago}
+	if retention := s.o.Retention; retention > 0 {
+		e.old = s.o.Ago(retention)
+		e.half = s.o.Ago(retention / 2)
+		e.emptied = s.o.Ago(min(retention, emptyAgeMax))
+	}
 	for p := range s.present() {
 		names, failed := s.names(ctx, p, e.concerns)
 		if failed == nil {

@@ -215,7 +215,7 @@ func (l *life) expire(from int64) {
 			want++
 		}
 	}
-	l.pass(DefaultRetention + time.Hour)
+	l.pass(KafkaRetention + time.Hour)
 	if n, err := l.s.Expire(ctx, ExpireOptions{}); n != want || err != nil {
 		l.t.Errorf("%d expired, %v, want %d", n, err, want)
 	}

@@ -192,7 +192,7 @@ func TestExpire_Pending(t *testing.T) {
 	b := newBed(t, 1, log.Options{})
 	b.commit("g", at(0, 10), at(1, 11))
 	b.stage("g", 1, at(0, 20))
-	b.pass(DefaultRetention + time.Hour)
+	b.pass(KafkaRetention + time.Hour)
 	if n := must(b.s.Expire(ctx, ExpireOptions{})); n != 1 {
 		t.Errorf("%d expired, want the one of partition 1", n)
 	}
@@ -207,7 +207,7 @@ func TestExpire_Pending(t *testing.T) {
 	b.commit("h", at(0, 1))
 	b.stage("h", 2, at(1, 1))
 	must(b.s.Delete(ctx, "h", []topic.Partition{part(1)}))
-	b.pass(DefaultRetention + time.Hour)
+	b.pass(KafkaRetention + time.Hour)
 	must(b.s.Expire(ctx, ExpireOptions{}))
 	if d := must(b.s.Describe(ctx, "h")); d.Kind != KindClassic || d.Offsets != 0 || d.Transactions != 1 {
 		t.Errorf("got %+v, want the group without offsets", d)
@@ -314,7 +314,7 @@ func TestAboveHighWatermark(t *testing.T) {
 	b.want("g", 0, 2, 2)
 
 	// Just committed is not expired, though what is below the high watermark is old.
-	b.pass(DefaultRetention)
+	b.pass(KafkaRetention)
 	publish(at(0, 3), batch.Producer{})
 	b.advanced(func() {
 		if n := must(b.s.Expire(ctx, ExpireOptions{})); n != 1 {

@@ -38,7 +38,7 @@ type Logs interface {
 // Options of a Store. The zero value uses all defaults.
 type Options struct {
 	MetadataBytesMax int              // limit of the text beside an offset; 0: 4096
-	Retention        time.Duration    // of offsets, for Expire; 0: 7 days
+	Retention        time.Duration    // of offsets, for Expire; 0: no limit
 	StateRecords     int              // smallest number of records that Trim leaves in a partition; 0: 30 000
 	Now              func() time.Time // nil: time.Now
 	// Ago returns the wall time in ms before which something is older than age. It counts
@@ -49,18 +49,15 @@ type Options struct {
 	Scan bool
 }
 
-// Defaults of Options, the same as Kafka's.
-const (
-	DefaultMetadataBytesMax = 4096
-	DefaultRetention        = 7 * 24 * time.Hour
-)
+// DefaultMetadataBytesMax is the default of Options.MetadataBytesMax, and Kafka's.
+const DefaultMetadataBytesMax = 4096
+
+// KafkaRetention is Kafka's default for Options.Retention, which only a broker uses.
+const KafkaRetention = 7 * 24 * time.Hour
 
 func (o Options) withDefaults() Options {
 	if o.MetadataBytesMax == 0 {
 		o.MetadataBytesMax = DefaultMetadataBytesMax
-	}
-	if o.Retention == 0 {
-		o.Retention = DefaultRetention
 	}
 	if o.StateRecords == 0 {
 		o.StateRecords = statetopic.RecordsDefault
