@@ -1,6 +1,7 @@
 package log
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -93,6 +95,69 @@ func TestRewind_KeepsProducersOfDeletedBatches(t *testing.T) {
 		if a, err := l.Append(ctx, sent, AppendOptions{}); err != nil || !a.Duplicate {
 			t.Errorf("a retry returns %+v, %v", a, err)
 		}
+	}
+}
+
+// The records that take the place of committed ones are not committed, also after a power loss.
+func TestRewind_LowersRecordedHighWatermark(t *testing.T) {
+	mem := vfs.NewMem()
+	l, err := Open("d", Options{FS: mem, Replicated: true, Workers: ManualWorkers()})
+	succeed(t, err)
+	defer l.Abandon()
+	appendDrafts(t, l, 10, "committed")
+	l.AdvanceHighWatermark(10)
+	succeed(t, second(l.Checkpoint(t.Context())))
+	succeed(t, l.Rewind(t.Context(), 4))
+	appendDrafts(t, l, 10, "not committed")
+
+	recovered, err := Open("d", Options{FS: mem.CrashClone(vfs.CrashOptions{}), Replicated: true, ReadOnly: true})
+	succeed(t, err)
+	defer recovered.Abandon()
+	if f := recovered.Frontiers(); f.HighWatermark != 4 || f.LogEnd != 14 {
+		t.Errorf("the frontiers are %+v", f)
+	}
+}
+
+// A rewind leaves entries in the index files. A checkpoint that cannot replace them must not make them count.
+func TestRewind_OutdatedIndexesOnFullDisk(t *testing.T) {
+	mem := vfs.NewMem()
+	l := openWAL(t, mem, Config{IndexIntervalBytes: 1})
+	appendDrafts(t, l, 10, "short")
+	succeed(t, second(l.Checkpoint(t.Context())))
+	succeed(t, l.Rewind(t.Context(), 4))
+	appendDrafts(t, l, 10, "a longer value")
+	mem.SetCapacity(1)
+	succeed(t, second(l.Checkpoint(t.Context())))
+	report, err := Verify(t.Context(), Options{FS: mem.KillClone(), Dir: "d"}, VerifyOptions{})
+	if err != nil || report.Damage > 0 {
+		t.Errorf("Verify returns %+v, %v", report.Findings, err)
+	}
+}
+
+// The checkpoints of a log with a journal usually leave the index files alone, but not after a truncation.
+func TestTruncate_OutdatedIndexesWithJournal(t *testing.T) {
+	b := newDirectBed(t, Config{IndexIntervalBytes: 1})
+	b.o.Replicated = true
+	b.back()
+	for range 10 {
+		b.append(plain(1, "short"))
+	}
+	b.l.maintainMu.Lock()
+	_, err := b.l.checkpointIndexes(b.l.active, true)
+	b.l.maintainMu.Unlock()
+	succeed(t, err)
+	succeed(t, b.l.Truncate(t.Context(), 4))
+	for range 10 {
+		b.append(plain(1, "a longer value"))
+	}
+	succeed(t, second(b.l.Checkpoint(t.Context())))
+	filed, err := vfs.ReadFile(b.l.o.FS, b.l.active.Path(segment.KindOffsetIndex), 1<<20)
+	succeed(t, err)
+	h, err := b.l.active.Acquire()
+	succeed(t, err)
+	defer h.Release()
+	if want := h.Offsets.AppendTo(nil, 0); !bytes.HasPrefix(want, filed) {
+		t.Errorf("the index file has %x, want %x", filed, want)
 	}
 }
 
@@ -175,10 +240,11 @@ func TestRewindAndDelete_CostIndependentOfSize(t *testing.T) {
 		appendDrafts(t, l, records, "value")
 		bytes = 0
 		succeed(t, second(l.DeleteRecords(t.Context(), 1)))
-		deleted := bytes
-		succeed(t, second(l.Checkpoint(t.Context())))
-		bytes = deleted
 		succeed(t, l.Rewind(t.Context(), int64(records-1)))
+		withoutCheckpoint := bytes
+		succeed(t, second(l.Checkpoint(t.Context())))
+		bytes = withoutCheckpoint
+		succeed(t, l.Rewind(t.Context(), int64(records-2)))
 		return bytes
 	}
 	if small, large := cost(5_000), cost(50_000); large > small {
