@@ -1,5 +1,5 @@
 // Package raftstore is a LogStore for hashicorp/raft on one log of package log. It shows that the public calls
-// suffice for that, and its tests and benchmarks compare it with hashicorp/raft-wal.
+// suffice for that, and its benchmarks compare it with hashicorp/raft-wal.
 //
 // Each entry is a record whose offset is the index and whose value is the data. The key has the other fields.
 package raftstore
