@@ -295,7 +295,7 @@ func (a *advance) removeNext() error {
 	if err == nil {
 		a.setNext(nextFile{})
 	}
-	return segment.NoSpace(err)
+	return vfs.NoSpace(err)
 }
 
 // unsealed returns the newest segments, among which are all that may have unused space.
@@ -335,7 +335,7 @@ func (a *advance) giveBack() (freed bool) {
 	}
 	check := func(had bool, err error) {
 		freed = freed || (had && err == nil)
-		if err != nil && !isShortage(err) {
+		if err != nil && !vfs.IsShortage(err) {
 			a.log.failInFlusher("give back unused space of", err)
 		}
 	}

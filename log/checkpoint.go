@@ -7,6 +7,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // Checkpoint moves the recovery point, so that recovery after a crash has less to check. It syncs the appended
@@ -155,7 +156,7 @@ func (l *Log) indexBelow(offset int64) error {
 	if err == nil && wrote {
 		err = l.o.FS.SyncDir(l.o.Dir)
 	}
-	if err == nil || errors.Is(segment.NoSpace(err), ErrNoSpace) {
+	if err == nil || vfs.IsFull(err) {
 		return nil
 	}
 	return l.unwritten("write the indexes of", err)
@@ -188,8 +189,8 @@ func (l *Log) checkpointIndexes(s *segment.Segment, whole bool) (wrote bool, err
 // unwritten returns the error for a failed write of data that only saves work later. On a
 // full disk the write can be repeated later; any other error disables appends.
 func (l *Log) unwritten(op string, cause error) error {
-	if isShortage(cause) {
-		return l.reportError(fmt.Errorf("%s %s: %w", op, l.o.name(), cause))
+	if vfs.IsShortage(cause) {
+		return l.reportError(fmt.Errorf("%s %s: %w", op, l.o.name(), vfs.NoSpace(cause)))
 	}
 	return l.failAndReport(op, cause)
 }
@@ -218,7 +219,7 @@ func (l *Log) record(ctx context.Context, p Points) error {
 	if checkpoints == nil {
 		return nil
 	}
-	err := segment.NoSpace(checkpoints.Record(ctx, l.o.Partition, p))
+	err := vfs.NoSpace(checkpoints.Record(ctx, l.o.Partition, p))
 	if err == nil {
 		l.markRecorded, l.markOffered = p.HighWatermark, p.HighWatermark
 		held{l}.Recorded(p)

@@ -1,6 +1,9 @@
 package log
 
-import "github.com/oncelog/oncelog/internal/partition/producerstate"
+import (
+	"github.com/oncelog/oncelog/internal/partition/producerstate"
+	"github.com/oncelog/oncelog/internal/vfs"
+)
 
 // A checkpoint writes a producer snapshot when that saves recovery more than it costs. Without
 // one, recovery reads the active segment from its start, wherever the recovery point is.
@@ -71,7 +74,7 @@ func (l *Log) storeHeldSnapshot() error {
 // storeOptionalSnapshot writes a snapshot that only shortens recovery, unless space or descriptors are short.
 func (l *Log) storeOptionalSnapshot(file []byte, offset int64) error {
 	_, err := l.writeDerived(func() error { return l.storeSnapshot(file, offset) })
-	if isShortage(err) {
+	if vfs.IsShortage(err) {
 		return nil
 	}
 	return err

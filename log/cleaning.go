@@ -194,7 +194,7 @@ func (c cleaning) Progress() ([]byte, error) {
 
 func (c cleaning) SetProgress(ctx context.Context, b []byte) error {
 	return c.locked(ctx, func() error {
-		return segment.NoSpace(vfs.Replace(c.log.o.FS, filepath.Join(c.log.o.Dir, segment.ProgressName), b))
+		return vfs.NoSpace(vfs.Replace(c.log.o.FS, filepath.Join(c.log.o.Dir, segment.ProgressName), b))
 	})
 }
 

@@ -125,7 +125,7 @@ func (c *Copy) Write(ctx context.Context, to CopyOptions) (Copied, error) {
 		err = c.finish(ctx)
 	}
 	if err != nil {
-		return Copied{}, fmt.Errorf("copy %s: %w", c.log.o.Partition, segment.NoSpace(err))
+		return Copied{}, fmt.Errorf("copy %s: %w", c.log.o.Partition, vfs.NoSpace(err))
 	}
 	return c.made, nil
 }
@@ -312,8 +312,6 @@ func (c *Copy) finish(ctx context.Context) error {
 	if _, err = copied.Recover(ctx); err == nil {
 		c.made.Points, err = copied.shut(ctx)
 	}
-	if failed, ok := errors.AsType[*vfs.FailedSyncError](err); ok { // the next copy has new files, so the cause matters
-		err = failed.Cause
-	}
+	err = vfs.SyncCause(err) // The next copy has new files, so the cause matters.
 	return errors.Join(err, copied.abandon())
 }

@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/internal/epochs"
 )
 
@@ -36,11 +37,11 @@ func (l *Log) writeDerived(write func() error) (wrote bool, err error) {
 	if l.isReserveExposed() {
 		return false, nil
 	}
-	err = segment.NoSpace(write())
-	if errors.Is(err, ErrNoSpace) && l.advance.set.giveBack() {
-		err = segment.NoSpace(write())
+	err = write()
+	if vfs.IsFull(err) && l.advance.set.giveBack() {
+		err = write()
 	}
-	if errors.Is(err, ErrNoSpace) {
+	if vfs.IsFull(err) {
 		return false, nil
 	}
 	return err == nil, err
@@ -142,7 +143,7 @@ func (l *Log) writeEpochs() (wrote bool, err error) {
 // errFilesLeftOut is the result of a Close that had no space for some derived files. The log's points are valid, but
 // the stop does not count as clean.
 var errFilesLeftOut = fmt.Errorf("all records are stored, but the log is not closed cleanly, because its indexes or its "+
-	"producer snapshot do not fit: %w", segment.NoSpace(syscall.ENOSPC))
+	"producer snapshot do not fit: %w", vfs.NoSpace(syscall.ENOSPC))
 
 // Stop is Close for a store that can do without a clean stop. It reports whether derived files were left out.
 func (h held) Stop(ctx context.Context) (p Points, lacksFiles bool, err error) {

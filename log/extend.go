@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/internal/appendlock"
 )
 
@@ -33,7 +34,7 @@ func (l *Log) extendLocked(need int64) (err error) {
 
 // checkExtended returns the result of an extension, and disables appends after an I/O error.
 func (l *Log) checkExtended(err error) error {
-	if err == nil || isShortage(err) || errors.Is(err, segment.ErrGone) {
+	if err == nil || vfs.IsShortage(err) || errors.Is(err, segment.ErrGone) {
 		return err
 	}
 	return l.fail("extend", err)

@@ -73,14 +73,10 @@ func (l *Log) reportRefusal(err error) error {
 	return l.reportError(err)
 }
 
-// isShortage reports whether an operation failed because there was no space or no descriptor. Then
-// it changed nothing, and may succeed later.
-func isShortage(err error) bool { return errors.Is(err, ErrNoSpace) || vfs.IsOutOfFiles(err) }
-
 // isTemporary reports whether an error is a shortage after which the log still takes appends. Background jobs are
 // repeated after exactly these errors.
 func isTemporary(err error) bool {
-	return isShortage(err) && !errors.Is(err, ErrLatched) && !errors.Is(err, ErrClosed)
+	return vfs.IsShortage(err) && !errors.Is(err, ErrLatched) && !errors.Is(err, ErrClosed)
 }
 
 // mayReopen reports whether an operation failed because no descriptor was left, and can

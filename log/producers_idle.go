@@ -136,7 +136,7 @@ func (l *Log) saveIdleTimes() {
 			return replaceUnsynced(l.o.FS, l.idlePath(), file)
 		})
 	}
-	if err != nil && !isShortage(segment.NoSpace(err)) {
+	if err != nil && !vfs.IsShortage(err) {
 		l.reportMaintenance(l.idlePath(), err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // Recovery is the result of Recover.
@@ -131,7 +132,7 @@ func (p *loader) recover(ctx context.Context) (Recovery, error) {
 	l.opening.behind = p.pace == deferData
 	steps := []func() error{
 		p.openSpare,
-		func() error { return l.withReserve(func() error { return segment.NoSpace(p.writePieces()) }) },
+		func() error { return l.withReserve(p.writePieces) },
 		p.cutFiles,
 		p.forgetShed,
 		func() error { return p.renew(ctx) },
@@ -145,7 +146,7 @@ func (p *loader) recover(ctx context.Context) (Recovery, error) {
 	}
 	for _, step := range steps {
 		if err := step(); err != nil {
-			return *r, fmt.Errorf("recover %s: %w", l.o.name(), err)
+			return *r, fmt.Errorf("recover %s: %w", l.o.name(), vfs.NoSpace(err))
 		}
 	}
 	l.life.enter(stageOpened)

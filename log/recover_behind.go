@@ -150,7 +150,7 @@ func (l *Log) runDeferredSyncs() error {
 		err = l.o.FS.SyncDir(l.o.Dir)
 	}
 	if err != nil {
-		return l.unwritten("sync", segment.NoSpace(err))
+		return l.unwritten("sync", vfs.NoSpace(err))
 	}
 	l.postponed.unsettled.Store(false)
 	l.advanceDurable()

@@ -107,7 +107,7 @@ func (p *loader) applyCut(c logscan.Cut, e *Event) error {
 		err = p.saveCut(c, e, p.moveBytes)
 	}
 	if vfs.IsFull(err) && !p.given.isInStore() {
-		err = cutWithoutCopy(c, e, segment.NoSpace(err))
+		err = cutWithoutCopy(c, e, vfs.NoSpace(err))
 	}
 	if err != nil {
 		return err
@@ -186,7 +186,7 @@ func (p *loader) saveCut(c logscan.Cut, e *Event, fill cutFiller) (err error) {
 	})
 	switch {
 	case vfs.IsFull(err) && e.Unacknowledged:
-		e.Unacknowledged, e.Err = false, fmt.Errorf("%w; no copy was saved: %w", e.Err, segment.NoSpace(err))
+		e.Unacknowledged, e.Err = false, fmt.Errorf("%w; no copy was saved: %w", e.Err, vfs.NoSpace(err))
 		return nil
 	case err != nil:
 		return err
@@ -218,6 +218,7 @@ func (p *loader) copyCut(c logscan.Cut, fill cutFiller, nameAt func(unixMilli in
 		}
 	}
 	hasMoved, err := fill(to, from, c)
+	err = vfs.SyncCause(err) // Another attempt writes another file.
 	if err = errors.Join(err, to.Close()); err == nil {
 		return path, nil
 	}

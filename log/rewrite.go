@@ -54,14 +54,14 @@ func (p *loader) rewrite(ctx context.Context, r *Recovery) error {
 		if p.pace == deferData || mayWait && l.o.Workers != nil && l.o.Workers.Room().IsShort() {
 			from = w.End.Pos
 		}
-		rewrite := func() error { return segment.NoSpace(p.rewriteWalked(w, from)) }
+		rewrite := func() error { return p.rewriteWalked(w, from) }
 		var err error
 		if mayWait {
 			err = rewrite()
 		} else {
 			err = l.withReserve(rewrite)
 		}
-		if mayWait && vfs.IsFull(err) {
+		if mayWait && vfs.IsFull(vfs.SyncCause(err)) { // The range stays above the recovery point.
 			from, err = w.End.Pos, p.restoreLength(w)
 			p.idle, p.timesEnded = false, false // the length is not synced
 		}
@@ -244,7 +244,7 @@ func (l *Log) catchUp(ctx context.Context) error {
 			if err := l.rewriteByteRange(ctx, s); err != nil && errors.Is(err, ctx.Err()) {
 				return ctx.Err()
 			} else if err != nil {
-				return l.unwritten("write again", segment.NoSpace(err))
+				return l.unwritten("write again", vfs.NoSpace(err))
 			}
 		}
 		p.ranges = p.ranges[1:]

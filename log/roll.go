@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/internal/appendlock"
 )
 
@@ -69,7 +70,7 @@ func (l *Log) rollLocked(base, now, room int64) error {
 	prepared := l.advance.beginRoll(last)
 	next, err := l.createNextLocked(base, prepared, room)
 	defer l.advance.endRoll(prepared, err)
-	if isShortage(err) || errors.Is(err, ErrClosed) {
+	if vfs.IsShortage(err) || errors.Is(err, ErrClosed) {
 		l.unsyncedNames.Add(1) // a file may have been created and removed
 		return err
 	}
@@ -108,7 +109,7 @@ func (l *Log) createNextLocked(base int64, prepared bool, room int64) (s *segmen
 
 func (l *Log) createSegment(base int64, prepared bool, room int64) (*segment.Segment, error) {
 	if err := l.alone.taken.Check(); err != nil {
-		return nil, segment.NoSpace(err)
+		return nil, vfs.NoSpace(err)
 	}
 	c := l.config.Load()
 	return segment.Create(l.env, base, c.SegmentBytes, c.IndexIntervalBytes, prepared, room)
@@ -222,8 +223,8 @@ func (l *Log) seal(s sealing) error {
 		// older version of its index files.
 		err = l.o.FS.SyncDir(l.o.Dir)
 	}
-	if isShortage(err) && l.life.latched() == nil {
-		return l.reportError(err)
+	if vfs.IsShortage(err) && l.life.latched() == nil {
+		return l.reportError(vfs.NoSpace(err))
 	}
 	if err == nil && s.snapshot != nil {
 		// Without space the log can do without this snapshot, as it does if segments are rolled

@@ -2,11 +2,11 @@ package log
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 
@@ -104,7 +104,7 @@ func (l *Log) shortage() error {
 func (w *Workers) withReserve(do func() error) error {
 	for tries := 1; ; tries++ {
 		given := w.reserveReleases()
-		if err := do(); !errors.Is(err, ErrNoSpace) || tries == reserveTries || !w.releaseReserve(given) {
+		if err := do(); !vfs.IsFull(err) || tries == reserveTries || !w.releaseReserve(given) {
 			return err
 		}
 	}

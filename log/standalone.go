@@ -82,7 +82,7 @@ func (o *Options) lockDir() (*logdir.Lock, error) {
 // paths, so every operation that does so calls it first. The caller must not hold appendMu.
 func (l *Log) checkDir() error {
 	if err := l.alone.taken.Check(); err != nil {
-		return l.unwritten("write to", segment.NoSpace(err))
+		return l.unwritten("write to", vfs.NoSpace(err))
 	}
 	return nil
 }
@@ -209,7 +209,7 @@ func (p *loader) checkCommitted() error {
 // recovery point then stays, and the next checkpoint writes the file.
 func (p *loader) leavesToCheckpoint(err error) bool {
 	l := p.log
-	if !errors.Is(segment.NoSpace(err), ErrNoSpace) || p.given.isInStore() || l.o.Backing != nil {
+	if !vfs.IsFull(err) || p.given.isInStore() || l.o.Backing != nil {
 		return false
 	}
 	l.recoveryPoint = min(l.recoveryPoint, l.o.Points.RecoveryPoint)
@@ -237,7 +237,7 @@ func (p *loader) storePoints(ctx context.Context) error {
 		return file.Remove()
 	}
 	// The file has the only record of the log start. The next recovery removes it if the caller has that start by then.
-	return segment.NoSpace(file.Write(logdir.Points{LogStart: file.Points.LogStart, Closed: true}))
+	return vfs.NoSpace(file.Write(logdir.Points{LogStart: file.Points.LogStart, Closed: true}))
 }
 
 // checkpoints returns what makes the points of the log durable, or nil if that is left to the caller.

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/oncelog/oncelog/internal/partition/logdir"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // This file uses the space that a log which stores its own points reserves for a full disk; see logdir.Spare.
@@ -33,7 +34,7 @@ func (l *Log) withReserve(do func() error) error {
 func (l *Log) withSpare(do func() error) error {
 	for tries := 1; ; tries++ {
 		err := do()
-		if !errors.Is(err, ErrNoSpace) || tries == reserveTries {
+		if !vfs.IsFull(err) || tries == reserveTries {
 			return err
 		}
 		released, releaseErr := l.alone.spare.Load().Release()

@@ -10,8 +10,8 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/quorum"
-	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/internal/frontier"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -203,7 +203,7 @@ func recordStarts(ctx context.Context, moves []*startMove) {
 	if err := shared.Write(ctx, false); err != nil {
 		for _, m := range entered {
 			m.log.maintainMu.Lock()
-			if m.err = m.withdraw(segment.NoSpace(err)); !m.log.life.is(stageClosed) {
+			if m.err = m.withdraw(vfs.NoSpace(err)); !m.log.life.is(stageClosed) {
 				shared.Set(m.log.o.Partition, m.log.points())
 			}
 			m.log.maintainMu.Unlock()
@@ -266,7 +266,7 @@ func (m *startMove) finish(ctx context.Context) error {
 	// read a log's own points, but that is no reason to leave a disk full.
 	if l.o.Checkpoints == nil && l.needsCheckpointFor(m.start) {
 		err := l.epochs.Write(l.o.FS, l.o.Dir)
-		mayWait := l.alone.points != nil && isShortage(segment.NoSpace(err))
+		mayWait := l.alone.points != nil && vfs.IsShortage(err)
 		if err != nil && !mayWait {
 			return fmt.Errorf("write the leader epochs from %d on: %w", m.start, err)
 		}

@@ -56,8 +56,8 @@ func (c cleaning) tidy() error {
 // failed returns the error of a change of names. A full disk and a lack of descriptors only stop
 // the cleaner. After any other error it is not known what the directory has, so appends are disabled.
 func (c cleaning) failed(err error) error {
-	if err == nil || isShortage(err) {
-		return err
+	if err == nil || vfs.IsShortage(err) {
+		return vfs.NoSpace(err)
 	}
 	return c.log.failAndReport("replace segments of", err)
 }
@@ -173,7 +173,7 @@ func (c cleaning) replace(old []*segment.Segment, cleaned []*segment.Cleaned) er
 		return segment.ErrGone
 	}
 	if err := l.snapshots.RemoveBelow(v.segments[i+len(old)].Base); err != nil {
-		return c.failed(segment.NoSpace(err))
+		return c.failed(vfs.NoSpace(err))
 	}
 	if !cleaned[0].Lossless {
 		l.swaps.compacted.Store(true)

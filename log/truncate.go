@@ -286,7 +286,7 @@ func (l *Log) lowerPoints(ctx context.Context, offset int64) error {
 	isLowEnough := own != nil && own.IsDurable() && max(own.Points.RecoveryPoint, own.Points.HighWatermark) <= offset
 	if !isLowEnough {
 		err := l.withSpare(func() error { return l.record(ctx, points) })
-		if isShortage(err) || (err != nil && ctx.Err() != nil) {
+		if vfs.IsShortage(err) || (err != nil && ctx.Err() != nil) {
 			return err
 		}
 		if err != nil {
@@ -336,7 +336,7 @@ func (l *Log) dropEpochs(offset int64) error {
 	before := l.epochs.Stored()
 	l.epochs.TruncateEnd(offset)
 	switch err := l.epochs.Write(l.o.FS, l.o.Dir); {
-	case isShortage(err):
+	case vfs.IsShortage(err):
 		l.epochs.Restore(before)
 		return err
 	case err != nil:

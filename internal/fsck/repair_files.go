@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
-	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/store/datadir"
@@ -70,7 +69,7 @@ func (v *repairView) replaceFiles(ctx context.Context) error {
 			continue // these are renamed
 		}
 		if err = errors.Join(err, vfs.Copy(datadir.Copying(v.FS, f.Path), f.Path, f.Kept)); err != nil {
-			err = fmt.Errorf("keep a copy of %s: nothing was changed: %w", f.Path, segment.NoSpace(err))
+			err = fmt.Errorf("keep a copy of %s: nothing was changed: %w", f.Path, vfs.NoSpace(err))
 			for j := range v.files[:i+1] {
 				err = errors.Join(err, datadir.RemoveFile(v.FS, keep(filepath.Base(v.files[j].Path))))
 				v.files[j].Kept = ""

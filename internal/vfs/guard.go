@@ -15,6 +15,8 @@ import (
 // file, so a sync can succeed because another one has taken its error. A sync therefore also waits for the
 // results of those that ran at the same time.
 //
+// IsFailedSync recognizes the errors of its syncs, also those of directories.
+//
 // The failure ends when the file is removed, replaced or opened with O_TRUNC. Otherwise it lasts as long
 // as the guard, so each opening of a log or journal takes a new one, and begins with Rewrite. If fsys is
 // a guard, the new one takes its place.
@@ -70,7 +72,7 @@ func (s *syncState) sync(name string, wait bool, do func() error) error {
 	if s.failure == nil {
 		if err := s.runLocked(do); err != nil {
 			s.failure = cmp.Or(s.failure, err)
-			return err
+			return markSync(err)
 		}
 	}
 	for limit := s.begun; wait && s.failure == nil && len(s.running) > 0 && s.running[0] < limit; {
@@ -151,6 +153,9 @@ func (g *guard) OpenFile(name string, flag int, perm fs.FileMode) (File, error) 
 	}
 	return &guardedFile{FileWrapper: FileWrapper{f}, guard: g, name: name, state: g.acquire(name)}, nil
 }
+
+// SyncDir implements FS.
+func (g *guard) SyncDir(name string) error { return markSync(g.FS.SyncDir(name)) }
 
 // Remove implements FS.
 func (g *guard) Remove(name string) error {

@@ -1,23 +1,9 @@
 package vfs
 
 import (
-	"errors"
 	"io"
 	"io/fs"
-	"syscall"
 )
-
-// IsFull reports whether an error means that the device is full or the user's quota is
-// used.
-func IsFull(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
-}
-
-// IsOutOfFiles reports whether an error means that the process or the system has no free
-// file descriptor.
-func IsOutOfFiles(err error) bool {
-	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
-}
 
 // Retry is a file system that repeats a failed operation after Relieve has removed the
 // cause. It never repeats the sync of a file.

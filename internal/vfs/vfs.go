@@ -113,7 +113,7 @@ func Replace(fsys FS, name string, content []byte) error {
 		_ = fsys.Remove(temp) // if it stays, it only takes up space
 		return err
 	}
-	return fsys.SyncDir(filepath.Dir(name))
+	return SyncCause(fsys.SyncDir(filepath.Dir(name))) // Another call gives the name a new file.
 }
 
 // WriteTemp creates or empties a file, writes content and syncs the file, but not its
@@ -127,7 +127,7 @@ func WriteTemp(fsys FS, name string, content []byte) error {
 		return errors.Join(err, f.Close())
 	}
 	if err := f.Sync(); err != nil {
-		return errors.Join(err, f.Close())
+		return errors.Join(SyncCause(err), f.Close()) // Another call empties the file.
 	}
 	return f.Close()
 }

@@ -251,7 +251,7 @@ func (l *loop) fail(err error) {
 	case errors.Is(err, raftlog.ErrNoFile) && l.running.Err() != nil: // The stop has ended the wait, and not the disk.
 		l.rest()
 	case errors.Is(err, raftlog.ErrNoRoom):
-		if vfs.IsFull(err) {
+		if vfs.IsFull(vfs.SyncCause(err)) {
 			l.ranFull.Store(true)
 		}
 		l.rest()

@@ -75,8 +75,7 @@ func (l *Log) emptyDir() error {
 
 // OrNoRoom wraps an error in ErrNoRoom if it reports a full disk or a lack of file descriptors.
 func OrNoRoom(err error) error {
-	failed, ok := errors.AsType[*vfs.FailedSyncError](err) // the log continues in another file
-	if ok && vfs.IsFull(failed.Cause) || vfs.IsFull(err) || vfs.IsOutOfFiles(err) {
+	if vfs.IsShortage(vfs.SyncCause(err)) { // After a failed sync, the log continues in another file.
 		return fmt.Errorf("%w: %w", ErrNoRoom, err)
 	}
 	return err

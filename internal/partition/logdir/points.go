@@ -127,7 +127,7 @@ func (f *PointsFile) Write(p Points) error {
 	}
 	var err error
 	if f.isIntact {
-		err = f.overwrite(encode(p))
+		err = vfs.SyncCause(f.overwrite(encode(p))) // After an error, the next call writes a new file.
 	} else {
 		err = vfs.Replace(f.fs, f.path, bytes.Repeat(encode(p), blocks))
 	}

@@ -3,7 +3,6 @@ package logdir
 import (
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -30,13 +29,12 @@ const (
 type Spare struct {
 	// Set by OpenSpare.
 	lock *Lock
-	path string
 	size int64
 
 	isReleased atomic.Bool
 
 	mu       sync.Mutex // It is held during I/O on the file.
-	held     int64      // the size of the file
+	file     vfs.Reserved
 	isClosed bool
 }
 
@@ -48,12 +46,12 @@ func OpenSpare(lock *Lock) (*Spare, error) {
 	if err != nil || !place.Copies { // A program's own file system need not describe itself.
 		return nil, RemoveSpare(lock.fs, dir)
 	}
-	s := &Spare{lock: lock, path: filepath.Join(dir, SpareName), size: spareBytesMax}
+	s := &Spare{lock: lock, file: vfs.Reserved{FS: lock.fs, Path: filepath.Join(dir, SpareName)}, size: spareBytesMax}
 	if _, total := vfs.Space(lock.fs, dir); total > 0 {
 		s.size = min(max(total/spareShare, spareBytesMin), spareBytesMax)
 	}
 	// The file is created now, so that recovery makes its name durable.
-	err = s.change(func(f vfs.File) error { return f.Truncate(0) })
+	err = s.file.Shrink(0)
 	if vfs.IsFull(err) { // A file system without space for metadata may still allow a removal.
 		err = RemoveSpare(lock.fs, dir)
 	}
@@ -84,18 +82,18 @@ func (s *Spare) Release() (bool, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.isClosed || s.held == 0 {
+	if s.isClosed || s.file.Size() == 0 {
 		return false, nil
 	}
-	keep := s.held / 2
+	keep := s.file.Size() / 2
 	if s.isReleased.Swap(true) {
 		keep = 0
 	}
-	if err := s.change(func(f vfs.File) error { return f.Truncate(keep) }); err != nil {
+	if err := s.lock.Check(); err != nil {
 		return false, err
 	}
-	s.held = keep
-	return true, nil
+	err := s.file.Shrink(keep)
+	return err == nil, err
 }
 
 // Regain reserves as much of the space as is free. A full disk is no error.
@@ -106,46 +104,21 @@ func (s *Spare) Regain() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer s.isReleased.Store(false)
-	if s.isClosed || s.held == s.size {
+	before := s.file.Size()
+	if s.isClosed || before == s.size {
 		return nil
 	}
-	if err := s.change(s.growLocked); !vfs.IsFull(err) {
-		return err
-	}
-	return nil
-}
-
-// growLocked extends the file in steps, which it halves whenever the disk has no room for one.
-func (s *Spare) growLocked(f vfs.File) error {
-	before := s.held
-	for step := s.size; s.held < s.size && step >= blockBytes; {
-		next := min(s.held+step, s.size)
-		err := f.Allocate(next)
-		switch {
-		case err == nil:
-			s.held = next
-		case vfs.IsFull(err):
-			step /= 2
-		default:
-			return err
-		}
-	}
-	if s.held == before {
-		return nil
-	}
-	return f.Sync()
-}
-
-// change calls do with the open file, unless the directory was moved.
-func (s *Spare) change(do func(vfs.File) error) error {
 	if err := s.lock.Check(); err != nil {
 		return err
 	}
-	f, err := s.lock.fs.OpenFile(s.path, os.O_RDWR|os.O_CREATE, 0o644)
-	if err != nil {
-		return err
+	err := s.file.Grow(s.size, s.size, blockBytes)
+	if (err == nil || vfs.IsFull(err)) && s.file.Size() > before {
+		err = s.file.Sync()
 	}
-	return errors.Join(do(f), f.Close())
+	if vfs.IsFull(err) {
+		return nil
+	}
+	return err
 }
 
 // Close ends all changes of the file. Call it before the directory is unlocked.

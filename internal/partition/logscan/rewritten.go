@@ -36,7 +36,7 @@ func ReadRewritten(fsys vfs.FS, dir string) (int64, error) {
 
 // WriteRewritten durably sets the offset that ReadRewritten returns.
 func WriteRewritten(fsys vfs.FS, dir string, offset int64) error {
-	return segment.NoSpace(vfs.Replace(fsys, filepath.Join(dir, segment.RewrittenName), AppendRewritten(nil, offset)))
+	return vfs.NoSpace(vfs.Replace(fsys, filepath.Join(dir, segment.RewrittenName), AppendRewritten(nil, offset)))
 }
 
 // AppendRewritten appends the content of that file.

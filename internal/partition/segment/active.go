@@ -31,7 +31,7 @@ var (
 
 // ErrNoSpace: the device has no space for the next piece of a segment. Nothing was
 // written, and appends succeed again when there is space.
-var ErrNoSpace = errors.New("segment: no space left on device")
+var ErrNoSpace = vfs.ErrNoSpace
 
 // Create creates a new, empty active segment at base, with space for room bytes. If
 // prepared is set, it uses the file PreparedName with the space that this has. The caller
@@ -42,7 +42,7 @@ func Create(env *Environment, base, limit int64, interval int, prepared bool, ro
 	path := s.Path(KindLog)
 	if prepared {
 		if err := env.FS.Rename(filepath.Join(env.Dir, PreparedName), path); err != nil {
-			return nil, fmt.Errorf("create segment %d: %w", base, NoSpace(err))
+			return nil, fmt.Errorf("create segment %d: %w", base, vfs.NoSpace(err))
 		}
 	}
 	flags := os.O_RDWR | os.O_CREATE
@@ -52,17 +52,21 @@ func Create(env *Environment, base, limit int64, interval int, prepared bool, ro
 	f, err := env.FS.OpenFile(path, flags, 0o644)
 	if err != nil && prepared { // the file is there
 		if vfs.IsOutOfFiles(err) {
-			err = errors.Join(err, env.FS.Rename(path, filepath.Join(env.Dir, PreparedName)))
+			undone := env.FS.Rename(path, filepath.Join(env.Dir, PreparedName))
+			if undone == nil {
+				return nil, fmt.Errorf("create segment %d: %w", base, err)
+			}
+			err = errors.Join(err, undone)
 		}
-		return nil, fmt.Errorf("create segment %d: %w", base, err)
+		return nil, leftBehind(base, err)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("create segment %d: %w", base, NoSpace(err))
+		return nil, fmt.Errorf("create segment %d: %w", base, vfs.NoSpace(err))
 	}
 	var allocated int64
 	if prepared {
 		if allocated, err = f.Size(); err != nil {
-			return nil, errors.Join(err, f.Close())
+			return nil, leftBehind(base, errors.Join(err, f.Close()))
 		}
 	}
 	x := NewIndexer(base, index.NewOffset(base), index.NewTime(base), int64(interval))
@@ -76,11 +80,19 @@ func Create(env *Environment, base, limit int64, interval int, prepared bool, ro
 	if err := s.Extend(room); err != nil {
 		closed, removed := s.Retire(), env.FS.Remove(path)
 		if closed != nil || removed != nil {
-			return nil, fmt.Errorf("create segment %d: %v, then %w", base, err, errors.Join(closed, removed))
+			return nil, leftBehind(base, fmt.Errorf("%v, then %w", err, errors.Join(closed, removed)))
 		}
 		return nil, err
 	}
 	return s, nil
+}
+
+// leftBehind returns the error of a Create whose file may still exist. That is no shortage, whatever its cause.
+func leftBehind(base int64, cause error) error {
+	if vfs.IsShortage(cause) {
+		return fmt.Errorf("create segment %d: %v", base, cause)
+	}
+	return fmt.Errorf("create segment %d: %w", base, cause)
 }
 
 // Prepare creates the file for a later Create, with size allocated bytes, and makes its
@@ -89,7 +101,7 @@ func Prepare(env *Environment, size int64) error {
 	path := filepath.Join(env.Dir, PreparedName)
 	f, err := env.FS.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
 	if err != nil {
-		return NoSpace(err)
+		return vfs.NoSpace(err)
 	}
 	if err := allocate(f, size); err != nil {
 		return errors.Join(err, f.Close(), env.FS.Remove(path))
@@ -160,15 +172,7 @@ func (s *Segment) activate(a *active, w *writableFile, allocated, limit int64) {
 }
 
 func allocate(f vfs.File, size int64) error {
-	return NoSpace(f.Allocate(size))
-}
-
-// NoSpace converts the error of a full disk to ErrNoSpace.
-func NoSpace(err error) error {
-	if vfs.IsFull(err) {
-		return fmt.Errorf("%w: %w", ErrNoSpace, err)
-	}
-	return err
+	return vfs.NoSpace(f.Allocate(size))
 }
 
 // Write writes complete batches to the file after the published bytes, without publishing
@@ -177,7 +181,7 @@ func NoSpace(err error) error {
 func (s *Segment) Write(vecs [][]byte) error {
 	s.buffer.Load().Skip()
 	_, err := s.active.file.WriteVAt(vecs, s.size.Load())
-	return NoSpace(err)
+	return vfs.NoSpace(err)
 }
 
 // Buffer returns the write buffer, or nil if the file has everything.
@@ -187,7 +191,7 @@ func (s *Segment) Buffer() *wal.Buffer { return s.buffer.Load() }
 // ErrNoSpace.
 func (s *Segment) WriteBack(below int64) error {
 	_, err := s.buffer.Load().WriteBack(below)
-	return NoSpace(err)
+	return vfs.NoSpace(err)
 }
 
 // StartSync starts to move what was written back below a position to the device; see
@@ -197,7 +201,7 @@ func (s *Segment) StartSync(below int64) error {
 	if b == nil || from >= below {
 		return nil
 	}
-	return NoSpace(b.StartSync(from, below-from))
+	return vfs.NoSpace(b.StartSync(from, below-from))
 }
 
 // Cut ends the segment at byte pos, before the file is truncated there, and removes what

@@ -48,7 +48,7 @@ func CreateCleaned(env *Environment, base int64, indexInterval int) (c *Cleaned,
 		f, err := env.FS.OpenFile(env.path(base, Kind(k), SuffixCleaned), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
 		if err != nil {
 			c.Abandon()
-			return nil, NoSpace(err)
+			return nil, vfs.NoSpace(err)
 		}
 		c.files[k] = f
 	}
@@ -91,7 +91,7 @@ func (c *Cleaned) AddAborted(t index.AbortedTxn) error { return c.txns.Append(t)
 func (c *Cleaned) writePiece() (err error) {
 	n := int64(len(c.buffer))
 	if err = c.write(); err == nil {
-		err = NoSpace(vfs.StartSync(c.files[KindLog], c.size-n, n))
+		err = vfs.NoSpace(vfs.StartSync(c.files[KindLog], c.size-n, n))
 	}
 	if err == nil && c.Pace != nil {
 		c.piece, err = c.Pace()
@@ -124,7 +124,7 @@ func (c *Cleaned) write() error {
 	}
 	_, err := f.WriteAt(c.buffer, c.size-n)
 	c.buffer = c.buffer[:0]
-	return NoSpace(err)
+	return vfs.NoSpace(err)
 }
 
 // Finish writes the rest and the indexes, syncs the files and closes them. The segment gets the
@@ -143,11 +143,11 @@ func (c *Cleaned) Finish(modified time.Time) error {
 			_, err = f.WriteAt(content, 0)
 		}
 		if err == nil && c.has(Kind(k)) {
-			err = f.Sync()
+			err = vfs.SyncCause(f.Sync()) // After an error the copy is discarded.
 		}
 		c.files[k] = nil
 		if err = errors.Join(err, f.Close()); err != nil {
-			return NoSpace(err)
+			return vfs.NoSpace(err)
 		}
 	}
 	return nil

@@ -140,7 +140,7 @@ func (s *Segment) undoLocked(cause error) error {
 		return cause
 	}
 	err := s.truncateLocked(s.growth.allocated.Load())
-	if err == nil || errors.Is(err, ErrNoSpace) || vfs.IsOutOfFiles(err) { // Shrink tries again after a shortage.
+	if err == nil || vfs.IsShortage(err) { // Shrink tries again after a shortage.
 		return cause
 	}
 	return err
@@ -152,7 +152,7 @@ func (s *Segment) truncateLocked(size int64) error {
 	if err == nil {
 		s.growth.length.Store(size)
 	}
-	return NoSpace(err)
+	return vfs.NoSpace(err)
 }
 
 func (s *Segment) allocateLocked(size int64) error {

@@ -55,7 +55,7 @@ func (s *Segment) Trim() error {
 	size := s.size.Load()
 	if extended := s.EndGrowth(); extended || s.growth.allocated.Load() > size {
 		if err := s.active.file.Truncate(size); err != nil {
-			return NoSpace(err)
+			return vfs.NoSpace(err)
 		}
 		s.growth.reset(size)
 	}
@@ -96,7 +96,7 @@ func (s *Segment) CreateIndexes() error {
 	for _, k := range []Kind{KindOffsetIndex, KindTimeIndex} {
 		f, err := s.env.FS.OpenFile(s.Path(k), os.O_RDWR|os.O_CREATE, 0o644)
 		if err != nil {
-			return NoSpace(err)
+			return vfs.NoSpace(err)
 		}
 		if err := f.Close(); err != nil {
 			return err
@@ -169,7 +169,7 @@ func (s *Segment) flushIndex(k Kind, n int, appendTo func(dst []byte, from int) 
 	if err == nil {
 		a.written[i] = n
 	}
-	return NoSpace(err)
+	return vfs.NoSpace(err)
 }
 
 // errIndexUnsynced marks the failed sync of an index file, after which that file cannot be made durable.
@@ -183,7 +183,7 @@ func (s *Segment) growIndex(k Kind, entries []byte, pos int64) error {
 	}
 	if _, err = f.WriteAt(entries, pos); err == nil {
 		if err = f.Sync(); err != nil {
-			err = fmt.Errorf("%w: %w", errIndexUnsynced, err)
+			err = fmt.Errorf("%w: %w", errIndexUnsynced, vfs.SyncCause(err))
 		}
 	}
 	return errors.Join(err, f.Close())
@@ -207,7 +207,7 @@ func (s *Segment) replaceIndex(k Kind, content []byte) error {
 	if _, err := s.env.FS.Stat(s.Path(KindOffsetIndex)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return s.env.FS.SyncDir(s.env.Dir)
+	return vfs.SyncCause(s.env.FS.SyncDir(s.env.Dir)) // The next attempt writes a new file.
 }
 
 // RewriteLength sets the length of a file so that the next sync stores it, even if the

@@ -396,12 +396,12 @@ func (s *Segment) WriteIndexes(offsets *index.Offset, times *index.Time, txns *i
 		path := s.Path(x.kind)
 		if x.kind == KindTxnIndex && len(x.bytes) == 0 {
 			if err := s.env.FS.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
-				return NoSpace(err)
+				return vfs.NoSpace(err)
 			}
 			continue
 		}
 		if err := s.replaceIndex(x.kind, x.bytes); err != nil {
-			return NoSpace(err)
+			return vfs.NoSpace(err)
 		}
 	}
 	return nil

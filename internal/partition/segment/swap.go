@@ -3,6 +3,8 @@ package segment
 import (
 	"errors"
 	"io/fs"
+
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // Swap replaces consecutive segments by cleaned ones, with the names that Kafka uses. The directory
@@ -50,13 +52,14 @@ func NewSwap(env *Environment, old []*Segment, cleaned []*Cleaned) *Swap {
 	return w
 }
 
-func (w *Swap) sync() error { return w.env.FS.SyncDir(w.env.Dir) }
+// sync makes the names durable. After an error they are still true, and the step can be repeated.
+func (w *Swap) sync() error { return vfs.SyncCause(w.env.FS.SyncDir(w.env.Dir)) }
 
 // Commit decides the swap. After an error the old segments are still the log. Otherwise readers
 // must be given the new segments, the old ones must be retired, and Finish must follow.
 func (w *Swap) Commit() error {
 	if err := w.sync(); err != nil {
-		return NoSpace(err)
+		return vfs.NoSpace(err)
 	}
 	for i, c := range w.cleaned {
 		for k := KindLog; k < KindSnapshot; k++ {
@@ -67,14 +70,14 @@ func (w *Swap) Commit() error {
 				err = w.mark(c, k)
 			}
 			if err != nil {
-				return NoSpace(err)
+				return vfs.NoSpace(err)
 			}
 		}
 	}
 	if err := w.sync(); err != nil {
-		return NoSpace(err)
+		return vfs.NoSpace(err)
 	}
-	return NoSpace(w.mark(w.cleaned[0], KindLog))
+	return vfs.NoSpace(w.mark(w.cleaned[0], KindLog))
 }
 
 func (w *Swap) mark(c *Cleaned, k Kind) error {
@@ -85,7 +88,7 @@ func (w *Swap) mark(c *Cleaned, k Kind) error {
 func (w *Swap) Finish() error {
 	for ; len(w.steps) > 0; w.steps = w.steps[1:] {
 		if err := w.steps[0](); err != nil {
-			return NoSpace(err)
+			return vfs.NoSpace(err)
 		}
 	}
 	return nil
@@ -137,7 +140,7 @@ func RemoveUnfinished(env *Environment) error {
 	}
 	l := Listing{dir: env.Dir}
 	if err := l.remove(env.FS, names[SuffixSwap]); err != nil {
-		return NoSpace(err)
+		return vfs.NoSpace(err)
 	}
-	return NoSpace(l.remove(env.FS, names[SuffixCleaned]))
+	return vfs.NoSpace(l.remove(env.FS, names[SuffixCleaned]))
 }

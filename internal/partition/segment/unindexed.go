@@ -29,7 +29,7 @@ func (s *Segment) RemoveIndexes() error {
 func (s *Segment) removeFiles(kinds []Kind) error {
 	for _, k := range kinds {
 		if err := s.env.FS.Remove(s.Path(k)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return NoSpace(err)
+			return vfs.NoSpace(err)
 		}
 		s.pathsMu.Lock()
 		s.paths[k] = ""

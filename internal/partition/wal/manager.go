@@ -133,7 +133,7 @@ func (m *Manager) MapFile(store [16]byte, boot [16]byte, partitions int, smaller
 	for ; ; o.Bytes /= 2 {
 		o.SlotBytes = slotBytes(o.Bytes)
 		slots, err := buffer.OpenSlots(m.o.FS, m.o.Dir, o)
-		if vfs.IsFull(err) && smaller && o.Bytes/2 >= mappedBytesMin {
+		if vfs.IsFull(vfs.SyncCause(err)) && smaller && o.Bytes/2 >= mappedBytesMin {
 			continue
 		}
 		if err != nil {

@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -49,8 +48,8 @@ func (b *backing) Writer(level log.Durability) (*wal.Writer, error) {
 	if fsync {
 		make, what = b.startJournal, "start the journal"
 	}
-	if err := make(); err != nil {
-		return nil, fmt.Errorf("%s: %w%s", what, segment.NoSpace(err), datadir.Advice(err))
+	if err := vfs.SyncCause(make()); err != nil { // The next call creates a new file.
+		return nil, fmt.Errorf("%s: %w%s", what, vfs.NoSpace(err), datadir.Advice(err))
 	}
 	return b.Manager.Writer(fsync), nil
 }
@@ -70,7 +69,7 @@ func (b *backing) Unblock() error {
 	if b.c.o.Manual {
 		b.FreeJournal()
 	} else if err := b.c.space.free(b.c.background); err != nil {
-		return segment.NoSpace(err)
+		return vfs.NoSpace(err)
 	}
 	if j.IsOutOfSpace() {
 		j.Retry()
@@ -223,7 +222,7 @@ func (b *backing) resume() error {
 	if b.c.reserve.Regain(); b.c.workers.Room().IsShort() || wal.IsSetAside(b.c.fs, b.c.dir) {
 		return b.yieldMappedFile()
 	}
-	err := b.mapFile()
+	err := vfs.SyncCause(b.mapFile())
 	if vfs.IsFull(err) || errors.Is(err, vfs.ErrFault) {
 		return b.dropMappedFile() // an append creates it again once there is space
 	}

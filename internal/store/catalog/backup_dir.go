@@ -7,10 +7,8 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log"
 )
 
 // PartialSuffix ends the name of the directory that a snapshot is written to if its target does not
@@ -73,10 +71,8 @@ func (d *backupDir) create(from, dir string, write func() error) error {
 	}
 	if err != nil {
 		advice := ""
-		if !errors.Is(err, log.ErrNoSpace) {
-			err = segment.NoSpace(err)
-		}
-		if errors.Is(err, log.ErrNoSpace) {
+		err = vfs.NoSpace(err)
+		if vfs.IsFull(err) {
 			advice = fmt.Sprintf("; the device of %s is full: make room, or copy to another one", d.path)
 		}
 		return fmt.Errorf("copy %s to %s: %w%s", from, d.path, err, advice)

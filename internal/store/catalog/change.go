@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
-	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -164,7 +163,7 @@ func (c *Catalog) CreateTopic(ctx context.Context, name string, config TopicConf
 		return fmt.Errorf("create topic %q: %w", name, err)
 	}
 	if err := c.configure(ctx, config, func() error { return c.createLocked(ctx, name, config) }); err != nil {
-		return fmt.Errorf("create topic %q: %w%s", name, segment.NoSpace(err), datadir.Advice(err))
+		return fmt.Errorf("create topic %q: %w%s", name, vfs.NoSpace(err), datadir.Advice(err))
 	}
 	return nil
 }
@@ -195,7 +194,7 @@ func (c *Catalog) createLocked(ctx context.Context, name string, config TopicCon
 // ErrUnknownPartition, ErrInvalidConfig if it has as many already, ErrInternalTopic.
 func (c *Catalog) AddPartitions(ctx context.Context, name string, total int) error {
 	if err := c.change(ctx, func() error { return c.addLocked(ctx, name, total) }); err != nil {
-		return fmt.Errorf("add partitions to topic %q: %w%s", name, segment.NoSpace(err), datadir.Advice(err))
+		return fmt.Errorf("add partitions to topic %q: %w%s", name, vfs.NoSpace(err), datadir.Advice(err))
 	}
 	return nil
 }

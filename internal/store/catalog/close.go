@@ -124,7 +124,7 @@ func (s *shutdown) run(ctx context.Context) error {
 	if whole && err == nil {
 		err = wal.RemoveRescue(c.fs, c.dir)
 	}
-	err = errors.Join(err, c.reserve.close(lacksFiles || vfs.IsFull(err) || errors.Is(err, log.ErrNoSpace)))
+	err = errors.Join(err, c.reserve.close(lacksFiles || vfs.IsFull(err)))
 	if whole && err == nil && !c.member.isReplaying() {
 		if e := s.markClean(); e != nil {
 			err = fmt.Errorf("write the clean mark of %s: %w", c.dir, e)

@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -129,7 +130,7 @@ func (e *eraser) eraseCopies(ctx context.Context) time.Duration {
 	if err == nil {
 		return 0
 	}
-	e.store.failed(topic.Partition{}, "erasure", segment.NoSpace(err))
+	e.store.failed(topic.Partition{}, "erasure", vfs.NoSpace(err))
 	e.copies.Wake()
 	return min(eraseRetry, e.o.CheckpointInterval)
 }
@@ -336,10 +337,10 @@ func (c *Catalog) emptyJournal(ctx context.Context) error {
 		return nil
 	}
 	if err := c.space.free(ctx); err != nil { // the other half
-		return segment.NoSpace(err)
+		return vfs.NoSpace(err)
 	}
 	j.CloseHalf()
-	return segment.NoSpace(c.space.free(ctx))
+	return vfs.NoSpace(c.space.free(ctx))
 }
 
 // eraseMapped has the logs release their slots of the mapped file, and erases that file.

@@ -10,7 +10,6 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/basics/work"
-	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -92,7 +91,7 @@ func (s *journalSpace) freeLocked(ctx context.Context) error {
 		if errs != nil {
 			switch {
 			case j.Err() != nil: // the journal has failed already
-			case errors.Is(segment.NoSpace(errs), log.ErrNoSpace):
+			case vfs.IsFull(errs):
 				if c.reserve.GiveHalf() { // without the journal no transaction ends
 					continue
 				}

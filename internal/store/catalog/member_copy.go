@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // Errors of a copy.
@@ -60,7 +61,7 @@ func (t *target) goal() *datadir.Goal {
 // freeIfFull returns the error of an attempt. If that has found no space, it gives up the rollback point, so that
 // the next attempt can delete first, and the error is an ErrFull.
 func (t *target) freeIfFull(err error) error {
-	if err != nil && (isFull(err) || isFull(t.cause)) {
+	if err != nil && (vfs.IsFull(err) || vfs.IsFull(t.cause)) {
 		return errors.Join(fmt.Errorf("%w: %w", ErrFull, err), t.DropRollbackPoint())
 	}
 	return err
@@ -158,7 +159,7 @@ func (t *target) begin(ctx context.Context) error {
 		}
 	}
 	err := t.beginTransit(ctx, goal, true)
-	if isFull(err) { // The copy may be the only way to get space, and this mark needs less than the goal.
+	if vfs.IsFull(err) { // The copy may be the only way to get space, and this mark needs less than the goal.
 		t.c.checkpoints.SetIncomplete()
 		if err := errors.Join(t.DropRollbackPoint(), t.c.checkpoints.Write(ctx, false)); err != nil {
 			return err

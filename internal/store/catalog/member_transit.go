@@ -109,7 +109,7 @@ func (m *Member) beginTransit(ctx context.Context, goal *datadir.Goal, mayRollBa
 	needsPoint := mayRollBack && isWhole && tr.rollback.Load() == nil && c.TopicCount() > 0 && !m.LacksSpace()
 	if needsPoint {
 		_, err := m.applier.checkpoint(ctx, false)
-		if err != nil && !isFull(err) {
+		if err != nil && !vfs.IsFull(err) {
 			return err
 		}
 		needsPoint = err == nil
@@ -119,7 +119,7 @@ func (m *Member) beginTransit(ctx context.Context, goal *datadir.Goal, mayRollBa
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	if needsPoint {
-		if err := m.writeRollbackPointLocked(); err != nil && !isFull(err) {
+		if err := m.writeRollbackPointLocked(); err != nil && !vfs.IsFull(err) {
 			return err
 		}
 	}
@@ -142,8 +142,6 @@ func (m *Member) writeRollbackPointLocked() error {
 	}
 	return nil
 }
-
-func isFull(err error) bool { return errors.Is(err, log.ErrNoSpace) || vfs.IsFull(err) }
 
 // pin keeps compaction, erasure and tiered storage from changing the files of partitions, if there is a rollback
 // point. They would judge its records by later ones.

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -67,25 +66,18 @@ type reserve struct {
 	// On a file system that copies on write, recovery needs new blocks for what the journal
 	// has. This part is given up only to recovery.
 	recovery int64
-	file     int64 // size of the file
+	file     vfs.Reserved
 }
 
 func newReserve(o *Options, logs *log.Workers) *reserve {
 	size := min(max(o.JournalBytes/2, reserveBytesMin), reserveBytesMax)
-	return &reserve{fs: o.Log.FS, dir: o.Dir, usual: size, size: size, room: logs.Room(), logs: logs, isParked: true}
+	file := vfs.Reserved{FS: o.Log.FS, Path: filepath.Join(o.Dir, parkedReserveFile)}
+	return &reserve{fs: o.Log.FS, dir: o.Dir, file: file, usual: size, size: size, room: logs.Room(), logs: logs, isParked: true}
 }
 
-// path returns the present name of the file. The caller holds mu.
-func (r *reserve) path() string {
-	if r.isParked {
-		return filepath.Join(r.dir, parkedReserveFile)
-	}
-	return filepath.Join(r.dir, ReserveFile)
-}
-
-// setHeld records how much is reserved, and the size of the file. The caller holds mu.
-func (r *reserve) setHeld(held, file int64) {
-	r.held, r.file = held, file
+// setHeld records how much of size is reserved. The caller holds mu.
+func (r *reserve) setHeld(held int64) {
+	r.held = held
 	r.isWhole.Store(held >= r.size)
 }
 
@@ -100,10 +92,10 @@ func (r *reserve) fit(m *datadir.Manifest) {
 	defer r.mu.Unlock()
 	wasWhole := r.IsWhole()
 	r.size = max(r.usual, steps*reserveBytesMin)
-	if excess := r.held - r.size; excess > 0 && r.keepOnly(r.file-excess) == nil {
-		r.setHeld(r.size, r.file-excess)
+	if excess := r.held - r.size; excess > 0 {
+		_ = r.release(excess) // After an error the reserve is larger than it has to be.
 	}
-	r.setHeld(r.held, r.file)
+	r.setHeld(r.held)
 	if wasWhole && r.held < r.size && r.make() != nil {
 		r.room.RunOut()
 	}
@@ -145,37 +137,33 @@ func (r *reserve) GiveHalf() bool {
 	return r.giveHalf()
 }
 
-func (r *reserve) giveHalf() bool {
-	if r.held < r.size {
+func (r *reserve) giveHalf() bool { return r.IsWhole() && r.give(r.size/2) }
+func (r *reserve) giveRest() bool { return r.held > 0 && r.give(r.held) }
+
+// give releases n bytes, begins a shortage, and reports whether it did. The caller holds mu.
+func (r *reserve) give(n int64) bool {
+	if r.release(n) != nil {
 		return false
 	}
-	if r.keepOnly(r.file-r.size/2) != nil {
-		return false
-	}
-	r.setHeld(r.held-r.size/2, r.file-r.size/2)
 	r.room.Given()
 	return true
 }
 
-func (r *reserve) giveRest() bool {
-	if r.held == 0 || r.keepOnly(r.file-r.held) != nil {
-		return false
+// release frees n of the held bytes. The caller holds mu.
+func (r *reserve) release(n int64) error {
+	err := r.keepOnly(r.file.Size() - n)
+	if err == nil {
+		r.setHeld(r.held - n)
 	}
-	r.setHeld(0, r.file-r.held)
-	r.room.Given()
-	return true
+	return err
 }
 
 // keepOnly truncates the file to n bytes, or removes it if n is 0.
 func (r *reserve) keepOnly(n int64) error {
 	if n == 0 {
-		return r.fs.Remove(r.path())
+		return r.file.Remove()
 	}
-	f, err := r.fs.OpenFile(r.path(), os.O_RDWR, 0)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Truncate(n), f.Close())
+	return r.file.Shrink(n)
 }
 
 // forRecovery reserves n more bytes for the next recovery. If there is no space for them, a
@@ -217,29 +205,16 @@ func (r *reserve) roomForMore() error {
 }
 
 // lacksBytes reports whether make has work to do. The caller holds mu.
-func (r *reserve) lacksBytes() bool { return r.held < r.size || r.file < r.size+r.recovery }
+func (r *reserve) lacksBytes() bool { return r.held < r.size || r.file.Size() < r.size+r.recovery }
 
-// make grows the file to its full size, or leaves it as it was. It allocates in steps, since
-// btrfs frees only what was allocated at once.
+// make grows the file to its full size, or leaves it as it was.
 func (r *reserve) make() error {
-	f, err := r.fs.OpenFile(r.path(), os.O_RDWR|os.O_CREATE, 0o644)
-	if err != nil {
-		return err
+	before := r.file.Size()
+	if err := r.file.Grow(r.size+r.recovery, r.size/2, r.size/2); err != nil {
+		return errors.Join(err, r.keepOnly(before))
 	}
-	whole := r.size + r.recovery
-	for n := r.file; n < whole && err == nil; {
-		n = min(n+r.size/2, whole)
-		err = f.Allocate(n)
-	}
-	if err != nil { // some file systems keep what was allocated so far
-		err = errors.Join(err, f.Truncate(r.file))
-	}
-	if err = errors.Join(err, f.Close()); err == nil {
-		r.setHeld(r.size, whole)
-	} else if r.file == 0 {
-		err = errors.Join(err, r.fs.Remove(r.path()))
-	}
-	return err
+	r.setHeld(r.size)
+	return nil
 }
 
 // open gives the space that the last store reserved to recovery. The shortage lasts until
@@ -283,13 +258,13 @@ func (r *reserve) yieldIfCopying() {
 
 // remove removes the file. The caller holds mu.
 func (r *reserve) remove() error {
-	if r.file == 0 {
+	if r.file.Size() == 0 {
 		return nil
 	}
-	if err := ignoreMissing(r.fs.Remove(r.path())); err != nil {
+	if err := r.file.Remove(); err != nil {
 		return err
 	}
-	r.setHeld(0, 0)
+	r.setHeld(0)
 	r.room.Given()
 	return nil
 }
@@ -299,6 +274,7 @@ func (r *reserve) serve() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	err := r.remove()
+	r.file = vfs.Reserved{FS: r.fs, Path: filepath.Join(r.dir, ReserveFile)}
 	r.isParked = false
 	return err
 }
@@ -313,13 +289,15 @@ func (r *reserve) park() error {
 	r.Regain()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	defer func() { r.isParked = true }()
+	r.isParked = true
 	r.yieldIfCopying()
-	if r.file == 0 || r.fs.Rename(r.path(), filepath.Join(r.dir, parkedReserveFile)) == nil {
+	parked := filepath.Join(r.dir, parkedReserveFile)
+	if r.file.Size() > 0 && r.file.Rename(parked) == nil {
 		return nil
 	}
 	err := r.remove()
-	r.setHeld(0, 0)
+	r.file = vfs.Reserved{FS: r.fs, Path: parked}
+	r.setHeld(0)
 	return err
 }
 

@@ -2,14 +2,11 @@ package catalog
 
 import (
 	"errors"
-	"io/fs"
 	"slices"
-	"strings"
 
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log"
 )
 
 // ReopenStarved calls reopen for each partition that a shortage of descriptors or space has taken out of service,
@@ -21,7 +18,7 @@ func (c *Catalog) ReopenStarved(reopen func(topic.Partition) error) {
 	}
 	for _, tp := range c.starved() {
 		err := reopen(tp)
-		lasts := isShortage(err) || errors.Is(err, wal.ErrFailed) // The partition keeps its own error.
+		lasts := vfs.IsShortage(err) || errors.Is(err, wal.ErrFailed) // The partition keeps its own error.
 		if err != nil && !lasts && !errors.Is(err, ErrUnknownPartition) {
 			c.failed(tp, "reopen", err)
 		}
@@ -46,16 +43,8 @@ func (r *registry) starved() (list []topic.Partition) {
 // Reopen that fails would also end the reads, which a failed log still serves.
 func (p *partition) isStarved() bool {
 	if p.log == nil {
-		return isShortage(p.err)
+		return vfs.IsShortage(p.err)
 	}
 	err := p.log.Failed()
-	if cause, ok := errors.AsType[*fs.PathError](err); ok && vfs.IsFull(cause) && strings.Contains(cause.Op, "sync") {
-		return false
-	}
-	return isShortage(err) && !errors.Is(err, wal.ErrFailed)
-}
-
-// isShortage reports whether an error means that there is no free descriptor or no space.
-func isShortage(err error) bool {
-	return errors.Is(err, log.ErrNoSpace) || vfs.IsFull(err) || vfs.IsOutOfFiles(err)
+	return vfs.IsShortage(err) && !errors.Is(err, wal.ErrFailed)
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/layout"
-	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -26,9 +25,9 @@ func (b *Checkpoints) cleanerMark() (exists, begun bool) {
 
 func (b *Checkpoints) writeCleanerMark(content string) error {
 	if err := vfs.WriteTemp(b.FS, filepath.Join(b.Dir, CleanerMarkFile), []byte(content)); err != nil {
-		return segment.NoSpace(err)
+		return vfs.NoSpace(err)
 	}
-	return segment.NoSpace(b.FS.SyncDir(b.Dir))
+	return vfs.NoSpace(b.FS.SyncDir(b.Dir))
 }
 
 // CleanerHasBegun reports whether MarkCleanerBegun is known to have been called for the directory.
@@ -80,7 +79,7 @@ func (b *Checkpoints) SetCleaned(p topic.Partition, offset int64, current func()
 	}
 	content := renderCleaned(next)
 	if err := vfs.Replace(b.FS, filepath.Join(b.Dir, checkpoint.CleanerFile), content); err != nil {
-		return segment.NoSpace(err)
+		return vfs.NoSpace(err)
 	}
 	b.Mu.Lock()
 	defer b.Mu.Unlock()

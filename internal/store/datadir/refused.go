@@ -12,7 +12,6 @@ import (
 
 	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/leaderepoch"
-	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -172,7 +171,7 @@ func (r *Refusals) Write(fsys vfs.FS, dir string) (err error) {
 	}
 	if r.filed, r.synced = next, err == nil; err != nil {
 		r.filed = []byte{}
-		return fmt.Errorf("record the refused partitions in %s: %w", path, segment.NoSpace(err))
+		return fmt.Errorf("record the refused partitions in %s: %w", path, vfs.NoSpace(err))
 	}
 	return nil
 }

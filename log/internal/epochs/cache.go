@@ -14,7 +14,6 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/layout"
-	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -250,7 +249,7 @@ func (c *Cache) Write(fsys vfs.FS, dir string) error {
 		c.dirty = true
 		c.mu.Unlock()
 	}
-	return segment.NoSpace(err)
+	return vfs.NoSpace(err)
 }
 
 // Clear removes all epochs and their file, which needs no free space. The caller must sync the directory.

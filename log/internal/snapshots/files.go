@@ -41,7 +41,7 @@ func (s *Files) Listing() *segment.Listing {
 func (s *Files) Store(file []byte, offset int64) error {
 	path := s.Path(offset)
 	if err := vfs.Replace(s.env.FS, path, file); err != nil {
-		return segment.NoSpace(err)
+		return vfs.NoSpace(err)
 	}
 	if i, found := slices.BinarySearch(s.offsets, offset); !found {
 		s.offsets = slices.Insert(s.offsets, i, offset)
@@ -81,7 +81,7 @@ func (s *Files) MoveDown(offset int64) error {
 		return nil
 	}
 	if err := s.env.FS.Rename(s.Path(s.offsets[i]), s.Path(offset)); err != nil {
-		return segment.NoSpace(err)
+		return vfs.NoSpace(err)
 	}
 	s.offsets[i] = offset
 	return nil

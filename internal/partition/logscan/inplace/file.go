@@ -208,7 +208,7 @@ func (p *patcher) write(f *file, b batch.Batch) error {
 	if end > f.size || !bytes.Equal(p.read(f, len(b)), b) {
 		f.written = true
 		if _, err := f.WriteAt(b, f.pos); err != nil {
-			return segment.NoSpace(err)
+			return vfs.NoSpace(err)
 		}
 		p.Batches++
 	}

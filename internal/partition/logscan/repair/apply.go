@@ -81,7 +81,7 @@ func (p *plan) Prepare(ctx context.Context) (kept string, _ owner.Prepared, _ er
 		a.unlock = unlock
 	}
 	if err := a.prepare(ctx); err != nil {
-		return "", nil, fmt.Errorf("repair %s: nothing was changed: %w", p.Partition, errors.Join(segment.NoSpace(err), a.Discard()))
+		return "", nil, fmt.Errorf("repair %s: nothing was changed: %w", p.Partition, errors.Join(vfs.NoSpace(err), a.Discard()))
 	}
 	return a.Kept, a, nil
 }

@@ -48,7 +48,7 @@ func (b *Buffer) WriteBack(below int64) (written int64, err error) {
 // After any error but ErrNotWritten, the file has failed. Only one call at a time is allowed, and no Cut may run.
 func (b *Buffer) WriteOnce(below int64) error {
 	err := b.writeAndKeep(below)
-	if isShortage(err) {
+	if vfs.IsShortage(err) {
 		return fmt.Errorf("%w: %w", ErrNotWritten, err)
 	}
 	if err == nil {
@@ -117,7 +117,7 @@ func (b *Buffer) writePiece(written *int64) error {
 	p := &b.piece
 	if err := p.writeTo(b.file); err != nil {
 		err = fmt.Errorf("write back %d bytes at %d: %w", p.size, p.from, err)
-		if !isShortage(err) {
+		if !vfs.IsShortage(err) {
 			b.failed = err
 		}
 		return err
@@ -126,6 +126,3 @@ func (b *Buffer) writePiece(written *int64) error {
 	p.release()
 	return nil
 }
-
-// isShortage reports whether a write has failed for lack of space or of a descriptor.
-func isShortage(err error) bool { return vfs.IsFull(err) || vfs.IsOutOfFiles(err) }
