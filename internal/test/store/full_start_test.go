@@ -1,0 +1,85 @@
+package store
+
+import (
+	"bytes"
+	"errors"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
+)
+
+// withBatches returns a store whose topic t has some batches of 20 kB in each partition.
+func withBatches(t *testing.T, o oncelog.Options, partitions, batches int) *starved {
+	o.Manual = true
+	if !o.Direct {
+		o.JournalBytes = 128 << 10
+	}
+	s := &starved{t: t, o: o, mem: vfs.NewMem()}
+	s.disk = faultfs.New(s.mem, faultfs.Plan{})
+	check(s.open(t.Context()))
+	check(s.CreateTopic(t.Context(), "t", oncelog.TopicConfig{Partitions: partitions}))
+	for i := range partitions * batches {
+		check(s.append(t.Context(), oncelog.TopicPartition{Topic: "t", Index: int32(i % partitions)}, 20_000))
+	}
+	return s
+}
+
+// leave continues on a copy of the disk as it is now, without a store.
+func (s *starved) leave() {
+	s.mem = s.mem.KillClone()
+	check(s.Close(s.t.Context()))
+	s.Store, s.disk = nil, faultfs.New(s.mem, faultfs.Plan{})
+}
+
+// Release 0.6.0 could spend its reserve on derived files, and another program can take the space of a stopped store.
+func TestFullDisk_StartRemovesDerivedFiles(t *testing.T) {
+	s := withBatches(t, oncelog.Options{}, 40, 2)
+	check(s.Close(t.Context()))
+	s.Store = nil
+	s.mem.SetCapacity(s.mem.Used())
+	check(s.open(t.Context()))
+	check(s.DeleteTopic(t.Context(), "t"))
+	check(s.Close(t.Context()))
+}
+
+func TestFullDisk_StartSaysHowMuchToFree(t *testing.T) {
+	s := withBatches(t, oncelog.Options{}, 40, 2)
+	s.leave()
+	s.mem.SetCapacity(1) // No block that becomes free is available.
+	err := s.open(t.Context())
+	if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "Free at least 1 MiB") || !strings.Contains(err.Error(), "any .log file") {
+		t.Fatalf("Open returns %v", err)
+	}
+	s.mem.SetCapacity(s.mem.Used() + 1<<20)
+	check(s.open(t.Context()))
+	if end := must(must(s.Find(oncelog.TopicPartition{Topic: "t", Index: 39})).Offsets()).HighWatermark; end != 2 {
+		t.Errorf("the partition ends at %d, want 2", end)
+	}
+	check(s.DeleteTopic(t.Context(), "t"))
+	check(s.Close(t.Context()))
+}
+
+// A power loss can take a page from the middle of what was not synced. The rest is larger than the reserve.
+func TestFullDisk_StartSavesALargeCut(t *testing.T) {
+	var cut oncelog.Event
+	events := func(e oncelog.Event) {
+		if e.Kind == oncelog.EventTailCut {
+			cut = e
+		}
+	}
+	s := withBatches(t, oncelog.Options{Durability: oncelog.DurabilityOS, Direct: true, Events: events}, 1, 400)
+	s.leave()
+	overwriteAt(t, s.mem, firstOfT, 30_000, []byte("lost page"))
+	before := must(vfs.ReadFile(s.mem, firstOfT, 1<<30))
+	s.mem.SetCapacity(s.mem.Used())
+	check(s.open(t.Context()))
+	s.leave()
+	kept, saved := must(vfs.ReadFile(s.mem, firstOfT, 1<<30)), must(vfs.ReadFile(s.mem.CrashClone(vfs.CrashOptions{}), cut.File, 1<<30))
+	if len(kept) > 30_000 || !bytes.Equal(append(kept, saved...), before) {
+		t.Errorf("of %d bytes, the segment has %d and the copy %d, or they differ", len(before), len(kept), len(saved))
+	}
+}
