@@ -57,7 +57,7 @@ type Generation interface {
 // partition can be read in part, it returns the log together with the error.
 var StoreLog func(store any, tp storage.TopicPartition) (*log.Log, error)
 
-// StoreFS returns the file system of an *oncelog.Store as its options name it, or nil if the store is read-only.
+// StoreFS returns the file system of an *oncelog.Store, or nil if the store is read-only.
 var StoreFS func(store any) storage.FS
 
 // CheckTopic returns the error that an *oncelog.Store would return for giving an oncelog.TopicConfig to an

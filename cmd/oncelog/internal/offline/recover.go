@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"sync"
 	"time"
 
@@ -176,6 +177,9 @@ func (r *recovery) verdict() error {
 		return &ui.ExitError{Code: ui.ExitFailed, Err: fmt.Errorf("%d of %d partitions refuse to open, the others are in order; the directory is not marked clean: %w%s", refused, len(r.partitions), unread, advice)}
 	case refused > 0:
 		return &ui.ExitError{Code: ui.ExitDamaged, Err: fmt.Errorf("%d of %d partitions refuse to open, the others are in order; the directory is not marked clean", refused, len(r.partitions))}
+	case !r.closed && slices.ContainsFunc(r.events, func(e oncelog.Event) bool { return e.Kind == oncelog.EventNoSpace }):
+		fmt.Fprintf(r.Stderr, "oncelog: %s is not marked clean, because the disk has no space for all indexes; all records are in "+
+			"their segments, so start the broker and delete a topic, or free space and run this command again\n", r.dir)
 	case !r.closed:
 		fmt.Fprintf(r.Stderr, "oncelog: %s is not marked clean: it holds copies that Kafka is moving here (-future), which Kafka has to recover\n", r.dir)
 	}

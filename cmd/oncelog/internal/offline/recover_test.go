@@ -222,6 +222,19 @@ func TestRecover_UnfinishedMove(t *testing.T) {
 	}
 }
 
+func TestRecover_NoSpaceForIndexes(t *testing.T) {
+	disk := faultfs.New(tornInMemory(t), faultfs.Plan{Hook: func(op faultfs.Op) error {
+		if op.Kind == faultfs.Write && strings.HasSuffix(op.Name, "index.tmp") {
+			return syscall.ENOSPC
+		}
+		return nil
+	}})
+	kinds, stderr, err := recoverOf(t.Context(), t, disk, "data")
+	if err != nil || kinds["summary"][0].Text("verdict") != "recovered" || !strings.Contains(stderr, "no space for all indexes") {
+		t.Errorf("got %v, %v, and on standard error %q", err, kinds["summary"], stderr)
+	}
+}
+
 // TestRecover_Progress checks that the progress shows the stage and how much was read.
 func TestRecover_Progress(t *testing.T) {
 	var b bytes.Buffer
