@@ -217,6 +217,7 @@ func (f *fetching) complete(resp *fetchResponse) *fetchResponse {
 	if resp.SessionID = f.session.SessionID(); resp.SessionID != 0 {
 		news = f.session.Changed(answers)
 	}
+	kept := 0 // The topics share answers, to whose front their partitions move.
 	for i := range answers {
 		if news != nil && !news[i] {
 			continue
@@ -225,10 +226,12 @@ func (f *fetching) complete(resp *fetchResponse) *fetchResponse {
 		if n := len(resp.Topics); n == 0 || resp.Topics[n-1].Topic != p.Topic || resp.Topics[n-1].TopicID != p.ID {
 			t := kmsg.NewFetchResponseTopic()
 			t.Topic, t.TopicID = p.Topic, p.ID
+			t.Partitions = answers[kept:kept]
 			resp.Topics = append(resp.Topics, t)
 		}
 		t := &resp.Topics[len(resp.Topics)-1]
 		t.Partitions = append(t.Partitions, answers[i])
+		kept++
 		if len(answers[i].RecordBatches) > copiedMax {
 			resp.large = append(resp.large, largeRecords{Fetched: resp.results[i].Fetched})
 		}

@@ -322,7 +322,8 @@ func (r *Request) Changed(answers []kmsg.FetchResponseTopicPartition) []bool {
 		}
 		return news
 	}
-	var first, last []sessionPartition
+	first := x.partitions[:0] // It never passes the partition that is being read.
+	var last []sessionPartition
 	for i := range answers {
 		a, p := &answers[i], x.partitions[i]
 		news[i] = len(a.RecordBatches) > 0 || a.ErrorCode != errorcode.None || a.HighWatermark != p.highWatermark ||
