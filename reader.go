@@ -21,6 +21,7 @@ type ReaderOptions struct {
 	//
 	// Partitions that were added while no reader of Group was running begin at their first record
 	// too. These are the ones after the last partition in which the group has a committed offset.
+	// So if Start is set, commit all of Reader.Offsets, and not only the partitions that had records.
 	//
 	// Without this option, the reader keeps the partitions that it had when it was created. If the
 	// topic gets more, it reports EventPartitionsUnread.

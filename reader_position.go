@@ -57,6 +57,9 @@ func (r *Reader) ToCommitted(ctx context.Context) error {
 	if r.options.Group == "" {
 		return fmt.Errorf("%w: the reader has none", ErrInvalidGroup)
 	}
+	if err := r.followTopic(ctx); err != nil {
+		return err
+	}
 	var list []TopicPartition
 	for _, s := range r.sources {
 		r.adoptTopic(s) // first, so that an offset of an earlier topic is not taken for one of its successor

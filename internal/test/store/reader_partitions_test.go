@@ -131,6 +131,15 @@ func TestReader_NewPartitionsOfGroup(t *testing.T) {
 	if got := read(ctx, openReader(t, s, o)); !slices.Equal(got, []string{"b"}) {
 		t.Errorf("the second reader has read %q", got)
 	}
+
+	r = openReader(t, s, o)
+	succeed(t, s.DeleteTopic(ctx, "t"))
+	succeed(t, s.CreateTopic(ctx, "t", oncelog.TopicConfig{}))
+	mustAppend(t, s, partition(0), "c")
+	succeed(t, r.ToCommitted(ctx))
+	if got := read(ctx, r); !slices.Equal(got, []string{"c"}) {
+		t.Errorf("in the narrower topic, the reader has read %q", got)
+	}
 }
 
 func TestReader_ReportsUnreadPartitions(t *testing.T) {
