@@ -42,15 +42,15 @@ type accumulator struct {
 
 	open    *sent // the batch that takes records; nil if there is none
 	builder batch.Builder
-	buffer  *bufpool.Buffer   // memory of the open batch
-	size    int               // its uncompressed size; approximate until it is complete
-	bytes   batch.Batch       // the open batch, once it is complete
-	senders []goroutine.Token // that have records in it
-	txn     *Txn              // to which it belongs; nil if there is none
-	expect  Expectation       // of the open batch, or of the next one
-	listed  bool              // the partition was added to the transaction, so the append need not do it
+	buffer  *bufpool.Buffer // memory of the open batch
+	size    int             // its uncompressed size; approximate until it is complete
+	bytes   batch.Batch     // the open batch, once it is complete
+	senders []claim         // on the open batch
+	expect  Expectation     // of the open batch, or of the next one
+	listed  bool            // the partition was added to the transaction, so the append need not do it
 
 	claims []claim // on appended batches, in their order
+	txn    *Txn    // the ongoing transaction, once it has a record here
 	began  *sent   // the first batch of the ongoing transaction in its log; nil if there is none
 }
 
@@ -99,9 +99,9 @@ func (l *accumulator) add(ctx context.Context, m *Message, sender goroutine.Toke
 	}
 	l.builder.Add(at, m.Key, m.Value, m.Headers...)
 	l.size += size
-	a := Ack{l.open, l.open.count}
+	a := Ack{l.open, l.open.count, sender}
 	l.open.count++
-	l.noteSender(sender)
+	l.claimOpen(sender)
 	if alone {
 		if err := l.publishAlone(ctx); err != nil {
 			return Ack{}, err
@@ -137,11 +137,11 @@ func (l *accumulator) lookUpLog() (*log.Log, error) {
 	return t.Log, nil
 }
 
-// retireIfDeleted retires the accumulator if its topic is gone and it holds nothing, and reports whether it did.
+// retireIfDeleted retires the accumulator if its topic is gone and it holds nothing, not even a part of a transaction, and reports whether it did.
 // The caller holds mu.
 func (l *accumulator) retireIfDeleted() bool {
 	_, err := l.lookUpLog()
-	isEmpty := l.open == nil && len(l.claims) == 0 && l.expect == 0
+	isEmpty := l.open == nil && len(l.claims) == 0 && l.txn == nil && l.expect == 0
 	if !isEmpty || !errors.Is(err, ErrUnknownPartition) {
 		return false
 	}
@@ -370,8 +370,8 @@ func (l *accumulator) lose(cause error) error {
 		l.txn.lose(err)
 	}
 	if !s.refusable {
-		for _, sender := range l.senders {
-			l.producer.losses.add(claim{batch: s, sender: sender}, err)
+		for _, c := range l.senders {
+			l.producer.losses.add(c, err)
 		}
 	}
 	l.close()
@@ -382,8 +382,7 @@ func (l *accumulator) lose(cause error) error {
 func (l *accumulator) close() {
 	bufpool.Put(l.buffer)
 	l.open, l.bytes, l.buffer = nil, nil, nil
-	l.senders = l.senders[:0]
-	l.txn = nil
+	l.senders = slices.Delete(l.senders, 0, len(l.senders))
 	l.expect = 0
 }
 
@@ -396,6 +395,7 @@ func (l *accumulator) drop() {
 	}
 	l.claims = slices.Delete(l.claims, 0, len(l.claims))
 	l.expect = 0
+	l.txn = nil
 	l.began = nil
 }
 

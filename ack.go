@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/oncelog/oncelog/internal/basics/goroutine"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/store/hook"
@@ -14,8 +15,9 @@ import (
 
 // Ack refers to a record that was sent.
 type Ack struct {
-	sent *sent
-	nth  int32 // in its batch
+	sent   *sent
+	nth    int32 // in its batch
+	sender goroutine.Token
 }
 
 // Partition returns the partition of the record, or the zero value if it was not sent.
@@ -46,7 +48,7 @@ func (a Ack) Wait(ctx context.Context) (offset int64, err error) {
 		return -1, err
 	}
 	if err := s.await(ctx); err != nil {
-		s.accumulator.noteWaited(ctx, s, err)
+		s.accumulator.noteWaited(ctx, a, err)
 		return -1, err
 	}
 	return s.base + int64(a.nth), nil
@@ -69,9 +71,11 @@ type sent struct {
 	refusable  bool // Send returns its loss, so Flush need not
 	torn       bool // its write has failed, so only the next log can have it
 
-	// The lock of the accumulator guards these fields, which are for Store.Close.
-	seen   bool        // a call has reported the loss, or the failure that may lead to it
-	unseen *unseenLoss // that counts the batch; nil if none does
+	// The lock of the accumulator guards these fields, which say what the program knows of a loss.
+	seen    bool           // Ack.Wait has reported the loss, or the failure that may lead to it
+	unseen  *unseenLoss    // that counts the batch for Store.Close; nil if none does
+	waited  map[int32]bool // the records whose loss Ack.Wait has returned
+	addedAs int64          // see losses.added; 0 unless the producer's losses have the batch
 }
 
 // isStored is the outcome of every batch that is stored.

@@ -181,6 +181,9 @@ var (
 	ErrAborted = errors.New("oncelog: the transaction was aborted")
 )
 
+// errPartlySent makes an error of SendAndWait fatal, because repeating the call would store its first records twice.
+var errPartlySent = errors.New("oncelog: only the first records were sent, and their Acks have their outcome")
+
 // ClassOf returns the class of an error of a producer, transaction, group, queue or append. The class
 // determines what to do next:
 //   - After ClassRetriable, repeat the call. Examples are txn.ErrConcurrent, txn.ErrUnavailable, ErrNoSpace and
@@ -201,6 +204,8 @@ var (
 func ClassOf(err error) Class {
 	switch {
 	case errors.Is(err, ErrNotLeader) && !errors.Is(err, ErrOutcomeUnknown): // this store never leads again
+		return ClassFatal
+	case errors.Is(err, errPartlySent) && !errors.Is(err, ErrOutcomeUnknown):
 		return ClassFatal
 	case errors.Is(err, ErrAbortNeeded), errors.Is(err, ErrLockExpired) && !errors.Is(err, ErrOutcomeUnknown):
 		return ClassAbortable

@@ -181,15 +181,15 @@ func (p *Producer) SendTo(ctx context.Context, tp TopicPartition, m Message) (Ac
 }
 
 // SendAndWait sends records to a topic, and returns nil once all of them are visible and have their
-// durability level. Records of other goroutines do not affect its result. Concurrent calls share
+// durability level. It neither waits for the records of other goroutines nor returns their errors. Concurrent calls share
 // their flushes.
 //
 // It returns an Ack for each message, whose Wait then gives the offset at once. The records are not
 // stored atomically, so after an error, Wait of each Ack says what has become of its record. If
 // Send refuses a record, the later ones are not sent, and their Acks return ErrNotSent.
 //
-// It returns the errors of Send and of Ack.Wait. After ErrOutcomeUnknown, call Wait of the Acks
-// instead of sending the records again.
+// It returns the errors of Send and of Ack.Wait. Repeat the call only after an error of ClassRetriable,
+// which means that no record was sent. After ErrOutcomeUnknown, call Wait of the Acks instead.
 func (p *Producer) SendAndWait(ctx context.Context, topic string, messages ...Message) ([]Ack, error) {
 	acks := make([]Ack, len(messages))
 	var refusal error
@@ -210,6 +210,9 @@ func (p *Producer) SendAndWait(ctx context.Context, topic string, messages ...Me
 		} else {
 			loss = cmp.Or(loss, err)
 		}
+	}
+	if refusal != nil && n > 0 {
+		refusal = fmt.Errorf("%w: record %d of %d: %w", errPartlySent, n+1, len(messages), refusal)
 	}
 	return acks, errors.Join(refusal, loss, unknown)
 }
@@ -311,14 +314,17 @@ func (p *Producer) lingered() {
 
 // Flush waits until everything sent before is visible and has its durability level.
 //
-// If a record that the calling goroutine has sent is lost, Flush returns the reason, and does so
-// again until that goroutine has sent another record. It also returns the loss of another
-// goroutine's record, until some Flush has reported that and a record was sent afterwards. So an
-// error does not say which records to send again. Ack.Wait and SendAndWait do. In a transaction,
-// Flush returns a loss until the transaction ends.
+// After ErrOutcomeUnknown, some records are neither stored nor lost yet. Do not send them again, but
+// call Flush again later, as Ack.Wait describes. Flush also returns ErrClosed, and the error of ctx.
 //
-// After ErrOutcomeUnknown, some records are neither stored nor lost yet. Call Flush again, as
-// Ack.Wait describes. Flush also returns ErrClosed, and the error of ctx.
+// Any other error means that records are lost. It does not say which, so keep the Acks if you want
+// to send only those again. Flush keeps returning the error until you have sent another record, or
+// in a transaction until that ends.
+//
+// Goroutines that share a producer should each flush what they have sent, or use SendAndWait. A
+// goroutine always gets the error for its own records. It gets the error for those of others only
+// if no other Flush has got it before. So if workers send and one goroutine flushes for them, no
+// other goroutine may call Flush.
 func (p *Producer) Flush(ctx context.Context) error {
 	if err := p.rlock(ctx); err != nil {
 		return err
@@ -333,7 +339,6 @@ func (p *Producer) Flush(ctx context.Context) error {
 func (p *Producer) flush(ctx context.Context) error {
 	p.enlist(ctx)
 	accumulators := p.all()
-	caller := p.caller()
 	var unknown error
 	for _, l := range accumulators {
 		if err := l.flush(ctx); err != nil {
@@ -341,22 +346,19 @@ func (p *Producer) flush(ctx context.Context) error {
 		}
 	}
 	for _, l := range accumulators {
-		if err := l.await(ctx, caller); err != nil {
+		if err := l.await(ctx); err != nil {
 			unknown = errors.Join(unknown, err)
 		}
 	}
 	p.followPartitions()
-	if unknown != nil {
-		return errors.Join(p.losses.report(caller, lossSuspected), unknown)
-	}
-	return p.losses.report(caller, lossReported)
+	return errors.Join(p.losses.report(p.caller(), unknown == nil), unknown)
 }
 
 // Close sends the remaining records and closes the producer. It aborts an ongoing transaction,
 // unless that is prepared.
 //
 // It returns the errors of Flush, Commit and Abort. After ErrOutcomeUnknown, call it again to find out.
-// Once a record is lost, every later call returns that error.
+// If it has returned a loss, every later call does too.
 func (p *Producer) Close(ctx context.Context) error {
 	if err := p.lock(ctx); err != nil {
 		return err

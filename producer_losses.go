@@ -12,16 +12,17 @@ import (
 // another goroutine, and the sender would get nil. If all later calls did, one loss would end the producer's use.
 //
 // So a loss is kept once for each goroutine that has records in the batch, and once for anyone, because a goroutine
-// may also flush what others have sent. An entry is returned until a Flush has reported it and the program has then
+// may also flush what others have sent. An entry is returned until it has been reported and the program has then
 // sent again, which shows that it has handled the error. See docs/internals/decisions/flush.md.
 //
 // A transactional producer has only the entry for anyone, which stays until its transaction ends.
 type losses struct {
 	producers *openProducers // nil for a transactional producer, whose losses Store.Close need not report
-	reported  atomic.Int32   // how many entries are not unreported; written with mu held
+	reported  atomic.Int32   // how many entries have been reported; written with mu held
 
 	mu      sync.Mutex // only the lock of producers is locked after it
 	entries map[goroutine.Token]lossEntry
+	added   int64 // calls of add
 	unseen  *unseenLoss
 }
 
@@ -30,48 +31,46 @@ const anyone goroutine.Token = 0
 
 // lossEntry is the first loss that the program has not handled.
 type lossEntry struct {
-	err   error
-	state lossState
+	err        error
+	unreported int64 // lost records of which the program does not know
+	since      int64 // the value of losses.added for the first of them
 }
 
-// lossState is how much the program knows of a loss.
-type lossState uint8
-
-const (
-	lossUnreported lossState = iota
-	lossSuspected            // Flush has returned ErrOutcomeUnknown for it, which the caller may follow up
-	lossReported
-)
+func (e lossEntry) isReported() bool { return e.err != nil && e.unreported == 0 }
 
 // add records that the batch of a claim is lost. The caller holds the lock of the batch's accumulator.
 func (x *losses) add(c claim, err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	x.added++
 	for _, key := range [...]goroutine.Token{anyone, c.sender} {
-		next := lossEntry{err: err}
-		if c.warned {
-			next.state = lossSuspected
+		entry := x.entries[key]
+		if entry.unreported == 0 {
+			entry = lossEntry{err: err, since: x.added}
 		}
-		if earlier, found := x.entries[key]; found && earlier.state != lossReported {
-			next = lossEntry{err: earlier.err, state: min(earlier.state, next.state)}
-		}
-		x.setLocked(key, next)
+		entry.unreported += c.records
+		x.setLocked(key, entry)
 	}
-	if s := c.batch; x.producers != nil && !s.seen && s.unseen == nil {
+	s := c.batch
+	s.addedAs = x.added
+	if x.producers != nil && !s.seen && s.unseen == nil {
 		x.unseen = x.producers.noteLoss(x.unseen, err)
 		s.unseen = x.unseen
 	}
 }
 
-// report returns the loss that a call of Flush or Close must return, or nil. The state is lossSuspected if that call
-// returns ErrOutcomeUnknown too, and otherwise lossReported.
-func (x *losses) report(caller goroutine.Token, state lossState) (err error) {
+// report returns the loss that a call of Flush or Close must return, or nil. It counts as reported only if the
+// answer is final. After ErrOutcomeUnknown, a program sends nothing again, and calls Flush later.
+func (x *losses) report(caller goroutine.Token, isFinal bool) (err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, key := range [...]goroutine.Token{anyone, caller} { // The caller's own loss takes precedence.
-		if entry, found := x.entries[key]; found {
+		entry, found := x.entries[key]
+		if found {
 			err = entry.err
-			x.setLocked(key, lossEntry{err: err, state: max(entry.state, state)})
+		}
+		if found && isFinal {
+			x.setLocked(key, lossEntry{err: err})
 		}
 	}
 	if x.unseen != nil {
@@ -81,6 +80,18 @@ func (x *losses) report(caller goroutine.Token, state lossState) (err error) {
 	return err
 }
 
+// reportRecord records that Ack.Wait has returned the loss of a record for the first time. A sender that has waited
+// for all its lost records needs no report from Flush. The caller holds the lock of the batch's accumulator.
+func (x *losses) reportRecord(a Ack) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	entry := x.entries[a.sender]
+	if a.sender != anyone && entry.unreported > 0 && a.sent.addedAs >= entry.since {
+		entry.unreported--
+		x.setLocked(a.sender, entry)
+	}
+}
+
 // sentAgain removes the entries that the program has handled, now that a goroutine has sent a record.
 func (x *losses) sentAgain(sender goroutine.Token) {
 	if sender == anyone || x.reported.Load() == 0 {
@@ -88,12 +99,10 @@ func (x *losses) sentAgain(sender goroutine.Token) {
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	knows := x.entries[sender].state != lossUnreported
-	if knows {
-		x.setLocked(sender, lossEntry{})
-	}
-	if state := x.entries[anyone].state; state == lossReported || (state == lossSuspected && knows) {
-		x.setLocked(anyone, lossEntry{})
+	for _, key := range [...]goroutine.Token{anyone, sender} {
+		if x.entries[key].isReported() {
+			x.setLocked(key, lossEntry{})
+		}
 	}
 }
 
@@ -108,10 +117,10 @@ func (x *losses) endTransaction() {
 
 // setLocked replaces an entry. The zero value removes it.
 func (x *losses) setLocked(key goroutine.Token, entry lossEntry) {
-	if x.entries[key].state != lossUnreported {
+	if x.entries[key].isReported() {
 		x.reported.Add(-1)
 	}
-	if entry.state != lossUnreported {
+	if entry.isReported() {
 		x.reported.Add(1)
 	}
 	if entry.err == nil {

@@ -199,7 +199,7 @@ func (t *Txn) leave(ctx context.Context) error {
 // If the topic refuses the record, for example because it is too large, the error also wraps ErrAbortNeeded, and
 // the transaction cannot be committed. Neither can it after a record was lost later, or after an error of Accept or
 // SendOffsets. After any other error of Send, it can still be committed without that record. So send the record
-// again, or abort.
+// again, or abort. As in Kafka, deleting a topic removes the transaction's records there, and does not prevent its commit.
 func (t *Txn) Send(ctx context.Context, topic string, m Message) (Ack, error) {
 	return t.producer.send(ctx, t, topic, nil, &m)
 }

@@ -68,7 +68,7 @@ func (t *Txn) sendRest(ctx context.Context) error {
 	}
 	listed := p.enlist(ctx, p.accepting.sortUnstaged()...)
 	for _, l := range p.all() {
-		if err := l.flush(ctx); err != nil {
+		if err := l.finishTransaction(ctx); err != nil {
 			return err
 		}
 		t.lose(l.checkOngoing(ctx))
@@ -214,8 +214,13 @@ func (t *Txn) fail(ctx context.Context, err error) error {
 func (t *Txn) done(ctx context.Context) {
 	t.state = txnDone
 	t.endDeliveries(ctx)
+	outdated := false
 	for _, l := range t.producer.all() {
 		l.drop()
+		outdated = outdated || l.tenure.Load().Ending() != nil
 	}
 	t.producer.losses.endTransaction()
+	if outdated {
+		t.producer.followPartitions()
+	}
 }

@@ -6,7 +6,7 @@
 // the list of records that were sent, and what the log shows before a deletion and after a final power loss:
 //
 //   - If Flush or Close returns nil, the log has all records of the calling goroutine. The exceptions are those that
-//     it sent before a loss or failure was reported to it, if it has sent again since.
+//     it sent before Flush reported a loss to it, and those whose loss Ack.Wait has returned, if it has sent again since.
 //   - If Ack.Wait returns an offset, the record is there. If it returns a final error, the record is not in the log.
 //     A final answer never changes.
 //   - Send refuses a record that breaks a rule of its topic, and no other call fails because of it.

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/batch"
 )
 
 // sender is a goroutine that uses the producer.
@@ -17,7 +16,7 @@ type sender struct {
 	calls  chan func()
 
 	reliesOn []*record // the records for which its next Flush answers
-	told     bool      // a Flush has reported a loss or a failed partition since its last record
+	told     bool      // a Flush has reported a loss since its last record
 }
 
 func startSender(number int) *sender {
@@ -82,6 +81,7 @@ func (s *sender) noteSent(r *record) {
 		s.reliesOn = nil
 		s.told = false
 	}
+	s.reliesOn = slices.DeleteFunc(s.reliesOn, func(earlier *record) bool { return earlier.lost })
 	s.reliesOn = append(s.reliesOn, r)
 }
 
@@ -128,10 +128,13 @@ func (h *history) sendAndWait(s *sender) {
 			s.noteSent(r)
 		}
 	}
+	for _, r := range records { // SendAndWait has waited too.
+		h.wait(context.Background(), s, r)
+	}
+	if oncelog.ClassOf(err) == oncelog.ClassRetriable && acks[0] != (oncelog.Ack{}) {
+		h.fail("repeating SendAndWait would send %s twice, but its error is retriable: %v", records[0].value, err)
+	}
 }
-
-// reasons are the errors with which Flush reports a loss or a failed partition.
-var reasons = []error{oncelog.ErrLatched, oncelog.ErrTruncated, oncelog.ErrUnknownPartition, batch.ErrTooLarge}
 
 // flush calls Flush or Close, and again after an error. It returns the last error.
 func (h *history) flush(s *sender, what string, call func(context.Context) error) (err error) {
@@ -155,7 +158,7 @@ func (h *history) noteFlush(s *sender, err error) {
 		}
 	case h.calm:
 		h.fail("sender %d has got an error without a reason: %v", s.number, err)
-	case slices.ContainsFunc(reasons, func(reason error) bool { return errors.Is(err, reason) }):
+	case !errors.Is(err, oncelog.ErrOutcomeUnknown) && !errors.Is(err, context.Canceled):
 		s.told = true
 	}
 }

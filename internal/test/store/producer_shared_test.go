@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"runtime"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 	"weak"
@@ -80,25 +82,139 @@ func TestProducer_SharedUnderFailures(t *testing.T) {
 	}
 }
 
-// A program that reopens a failed partition and sends its records again need not ask which of them were lost.
-func TestProducer_SendsAgainAfterReopen(t *testing.T) {
+// After ErrOutcomeUnknown a program goes on with other records, so Flush must still report the loss.
+func TestProducer_LossAfterUnknownOutcome(t *testing.T) {
 	ctx := t.Context()
 	disk := faultfs.New(oncelog.NewMemFS(), faultfs.Plan{})
 	s := newStore(t, 1, oncelog.Options{FS: disk, Direct: true, Manual: true})
 	p := newProducer(t, s, oncelog.ProducerOptions{Linger: -1})
 	must(p.SendAndWait(ctx, "t", message("", "first")))
 	disk.SetPlan(faultfs.FailNth(0, nil, faultfs.Write))
-	lost := must(p.Send(ctx, "t", message("", "second")))
+	must(p.Send(ctx, "t", message("", "lost")))
 	if err := p.Flush(ctx); !errors.Is(err, oncelog.ErrOutcomeUnknown) {
 		t.Fatalf("Flush after a failed write: %v", err)
 	}
 	succeed(t, s.Reopen(ctx, partition(0)))
-	must(p.Send(ctx, "t", message("", "second")))
-	succeed(t, p.Flush(ctx))
-	if _, err := lost.Wait(ctx); oncelog.ClassOf(err) != oncelog.ClassFatal {
-		t.Errorf("Wait for the lost record: %v", err)
+	must(p.Send(ctx, "t", message("", "other")))
+	for range 2 {
+		if err := p.Flush(ctx); oncelog.ClassOf(err) != oncelog.ClassFatal {
+			t.Errorf("Flush after Reopen: %v", err)
+		}
 	}
+	must(p.Send(ctx, "t", message("", "lost")))
 	succeed(t, p.Close(ctx))
+}
+
+// Requests that have learned of their loss from Ack.Wait leave nothing behind for later goroutines.
+func TestProducer_WaitedLossDoesNotReturn(t *testing.T) {
+	ctx := t.Context()
+	s := newStore(t, 1, oncelog.Options{})
+	p := newProducer(t, s, oncelog.ProducerOptions{Linger: time.Hour})
+	const requests = 50
+	var sent, deleted, ended sync.WaitGroup
+	sent.Add(requests)
+	deleted.Add(1)
+	for range requests {
+		ended.Go(func() {
+			ack := must(p.Send(ctx, "t", message("", "lost")))
+			sent.Done()
+			deleted.Wait()
+			if _, err := ack.Wait(ctx); !errors.Is(err, oncelog.ErrUnknownPartition) {
+				t.Errorf("Wait: %v", err)
+			}
+		})
+	}
+	sent.Wait()
+	succeed(t, s.DeleteTopic(ctx, "t"))
+	deleted.Done()
+	ended.Wait()
+	if err := p.Flush(ctx); !errors.Is(err, oncelog.ErrUnknownPartition) {
+		t.Errorf("the first Flush after the loss: %v", err)
+	}
+	succeed(t, s.CreateTopic(ctx, "t", oncelog.TopicConfig{}))
+	for range 2 * requests {
+		ended.Go(func() {
+			if err := errors.Join(errorOf(p.Send(ctx, "t", message("", "new"))), p.Flush(ctx)); err != nil {
+				t.Errorf("a later request: %v", err)
+			}
+		})
+	}
+	ended.Wait()
+}
+
+// Repeating a call that has sent its first record would store that twice.
+func TestSendAndWait_PartialIsNotRetriable(t *testing.T) {
+	ctx := t.Context()
+	disk := faultfs.New(oncelog.NewMemFS(), faultfs.Plan{})
+	s := newStore(t, 1, oncelog.Options{FS: disk, Direct: true, Manual: true})
+	p := newProducer(t, s, oncelog.ProducerOptions{Linger: time.Hour})
+	large := message("", strings.Repeat("x", 60_000))
+	for n := 0; ; n++ { // The disk is full for n attempts.
+		failures := 0
+		disk.SetPlan(faultfs.Plan{Hook: func(op faultfs.Op) error {
+			if op.Kind != faultfs.Allocate || failures == n {
+				return nil
+			}
+			failures++
+			return syscall.ENOSPC
+		}})
+		succeed(t, s.CreateTopic(ctx, fmt.Sprint(n), oncelog.TopicConfig{}))
+		acks, err := p.SendAndWait(ctx, fmt.Sprint(n), large, large)
+		if err == nil && n < 100 {
+			continue
+		}
+		if !errors.Is(err, oncelog.ErrNoSpace) || oncelog.ClassOf(err) != oncelog.ClassFatal {
+			t.Fatalf("got %v, of the class %v", err, oncelog.ClassOf(err))
+		}
+		if first, second := errorOf(acks[0].Wait(ctx)), errorOf(acks[1].Wait(ctx)); first != nil || second != oncelog.ErrNotSent {
+			t.Errorf("the records have the outcomes %v and %v", first, second)
+		}
+		return
+	}
+}
+
+// A failed sync takes a record that no reader has seen, so only the producer knows that its transaction is incomplete.
+func TestCommit_RecordLostInReopen(t *testing.T) {
+	ctx := t.Context()
+	mem := oncelog.NewMemFS()
+	disk := faultfs.New(mem, faultfs.Plan{})
+	s := newStore(t, 2, oncelog.Options{FS: disk, Direct: true, Manual: true})
+	tx := begin(t, newProducer(t, s, oncelog.ProducerOptions{TransactionalID: "id", Linger: -1}))
+	must(tx.SendTo(ctx, partition(1), message("", "kept")))
+	must(tx.SendTo(ctx, partition(0), message("", "lost")))
+	const segment = "data/t-0/00000000000000000000.log"
+	disk.SetPlan(faultfs.Plan{Faults: []faultfs.Fault{{Kinds: []faultfs.Kind{faultfs.Sync}, Match: func(op faultfs.Op) bool { return op.Name == segment }}}})
+	if err := s.Sync(ctx); !errors.Is(err, oncelog.ErrLatched) {
+		t.Fatalf("Sync: %v", err)
+	}
+	if err := tx.Commit(ctx); oncelog.ClassOf(err) != oncelog.ClassRetriable {
+		t.Errorf("Commit while the partition has failed: %v", err)
+	}
+	f := must(mem.OpenFile(segment, os.O_RDWR, 0))
+	must(f.WriteAt(make([]byte, must(f.Size())), 0)) // The kernel has dropped the pages.
+	succeed(t, f.Close())
+	succeed(t, s.Reopen(ctx, partition(0)))
+	if err := tx.Commit(ctx); oncelog.ClassOf(err) != oncelog.ClassAbortable {
+		t.Errorf("Commit after Reopen: %v", err)
+	}
+	succeed(t, tx.Abort(ctx))
+	if got := valuesOf(t, s, oncelog.ReadCommitted); len(got) != 0 {
+		t.Errorf("%q is committed", got)
+	}
+}
+
+// A transaction must not continue in a new topic as if its first records were there.
+func TestCommit_TopicCreatedAgainBetweenRecords(t *testing.T) {
+	ctx := t.Context()
+	s := newStore(t, 1, oncelog.Options{})
+	tx := begin(t, newProducer(t, s, oncelog.ProducerOptions{TransactionalID: "id", Linger: -1}))
+	must(tx.Send(ctx, "t", message("", "first")))
+	succeed(t, s.DeleteTopic(ctx, "t"))
+	succeed(t, s.CreateTopic(ctx, "t", oncelog.TopicConfig{}))
+	must(tx.Send(ctx, "t", message("", "second")))
+	if err := tx.Commit(ctx); !errors.Is(err, oncelog.ErrAbortNeeded) {
+		t.Errorf("Commit: %v", err)
+	}
 }
 
 // A truncated record is lost, even if another one has taken its offset before the program asks.

@@ -393,6 +393,7 @@ func TestTwoPhase_DuringReopen(t *testing.T) {
 		check(p.Resolve(ctx, ""))
 		open[id] = must(p.Begin(ctx))
 		must(open[id].Send(ctx, "t", message("", "lost")))
+		check(p.Flush(ctx)) // The record counts as stored, so only the coordinator can notice its loss.
 	}
 	fsys.SetPlan(faultfs.Plan{Faults: []faultfs.Fault{{
 		Kinds: []faultfs.Kind{faultfs.Sync}, Match: func(op faultfs.Op) bool { return strings.Contains(op.Name, "/t-0") },
