@@ -167,7 +167,9 @@ func (s *startup) recoverAll() error {
 	list := c.all()
 	s.deferSyncs(list)
 	s.prepareAll(list)
-	c.reserve.hold()
+	if !s.needsSpaceToReplay() {
+		c.reserve.hold()
+	}
 	c.reserve.shed = nil
 	bar := newProgress(&c.o, c.event, "recover", len(list))
 	return inParallel(len(list), c.o.Parallelism, func(i int) error {
@@ -212,6 +214,20 @@ func (s *startup) deferSyncs(list []*partition) {
 	if goesOn && c.backing != nil {
 		c.backing.GoOn()
 	}
+}
+
+// replayBytesMax is about the most that a cluster node applies again after a crash.
+const replayBytesMax = 512 << 20
+
+// needsSpaceToReplay reports whether the free space may be that which a cluster node has just cut from its partitions.
+// The node needs it to apply the same entries again, so recovery must write no derived files.
+func (s *startup) needsSpaceToReplay() bool {
+	c := s.c
+	if c.member == nil || c.found.Clean {
+		return false
+	}
+	free, _ := vfs.Space(c.fs, c.dir)
+	return free >= 0 && free < replayBytesMax
 }
 
 // prepareAll writes what journal and write buffer have into the segments of all logs, and cuts them, before
