@@ -66,6 +66,9 @@ func (l *Log) mustRoll(c *Config, h *batch.Header, now int64) bool {
 	if size > c.SegmentBytes-int64(h.Size) || h.LastOffset()-l.active.Base > math.MaxInt32 || l.active.IndexesFull(c.IndexBytesMax) {
 		return true
 	}
+	if share := l.o.diskShare; share > 0 && size > share-int64(h.Size) {
+		return true
+	}
 	// The age of a segment counts in the time of its records, if they have one.
 	waited := now - l.rollAfter
 	if first := l.active.FirstTimestamp(); first >= 0 && h.MaxTimestamp >= first && h.MaxTimestamp <= now+aheadMax {

@@ -26,7 +26,8 @@ var (
 	ErrNotReadOnly = errors.New("log: opened for writing")
 	// ErrOffsetOutOfRange means that an offset is outside the log. An *OffsetError has the valid range.
 	ErrOffsetOutOfRange = errors.New("log: offset out of range")
-	// ErrNoRecord means that an offset is in the log, but has a transaction marker or was removed by compaction.
+	// ErrNoRecord means that an offset is in the log, but has a transaction marker, or compaction or a repair has
+	// removed its record.
 	ErrNoRecord = errors.New("log: no record at this offset")
 	// ErrOutcomeUnknown means that an append may or may not be stored, because its write failed or the wait for
 	// durability ended early. The error wraps the cause. Only a batch with a producer id and a sequence number

@@ -44,7 +44,9 @@ func Example_writeAheadLog() {
 	ctx := context.Background()
 	dir := must(os.MkdirTemp("", "raft"))
 	defer os.RemoveAll(dir)
-	wal := raftLog{must(log.Open(dir, log.Options{}))}
+	// Only whole segments are freed, so choose a size of which the log's disk space holds eight or more.
+	config := log.Config{SegmentBytes: 16 << 20}
+	wal := raftLog{must(log.Open(dir, log.Options{Config: config}))}
 	defer wal.Close(ctx)
 
 	check(wal.Reset(ctx, 1)) // Raft's first index is 1.

@@ -56,7 +56,8 @@ type Metrics struct {
 	// Failed is the error that has disabled appends, or nil.
 	Failed error
 	// Damage is the error of a read that found damage since the log was opened, until the log start
-	// passes it. It is nil in a read-only log, and in a cluster, whose status reports damage.
+	// passes it or its records are cut off. It is nil in a read-only log, and in a cluster, whose status
+	// reports damage.
 	Damage error
 }
 

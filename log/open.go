@@ -23,7 +23,10 @@ import (
 // retention of Options.Config, and forgets idle producers. It does not compact.
 //
 // With Options.ReadOnly, Open takes no lock and changes nothing, so it can read a log that another process writes.
-// The result has the records that were there at that moment. Open the log again to see later ones.
+// The result has the records that were there at that moment. Open the log again to see later ones. If the writer
+// removes records meanwhile, a read of them can return fs.ErrNotExist. If the writer reuses their offsets after
+// Rewind or Reset, a read can also return the new records, or report damage that is gone when the log is opened again.
+//
 // A store that is running or has crashed may have its newest records only in its journal, and this log then lacks
 // them. To read those too, open the whole store with oncelog.Options.ReadOnly.
 //
@@ -51,6 +54,9 @@ func open(dir string, o Options) (*Log, error) {
 	}
 	if err := o.makeDir(); err != nil {
 		return nil, err
+	}
+	if _, total := vfs.Space(o.FS, o.Dir); total > 0 {
+		o.diskShare = max(total/segmentsPerDiskMin, diskShareMin)
 	}
 	lock, err := o.lockDir()
 	if err != nil {
@@ -116,6 +122,13 @@ const (
 	openSealedMax  = 16
 	openActiveMax  = 2 * sealingMax
 	openWindowsMax = 16
+)
+
+// Deletion frees only whole segments. If one segment filled the disk, a log that keeps its last records could never
+// free any space. These constants limit the share of its file system that one segment takes.
+const (
+	segmentsPerDiskMin = 8
+	diskShareMin       = 1 << 20
 )
 
 // makeDir creates the directory if it is missing, and makes its name durable. An earlier call may have ended

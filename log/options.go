@@ -61,6 +61,8 @@ type Config struct {
 	// Durability selects when an append is acknowledged and visible. The default is DurabilityFsync.
 	Durability Durability
 	// SegmentBytes is the maximum size of a segment, and therefore of an append. The default is 1 GiB.
+	// Deletion frees only whole segments, so the disk must have space for several. A log from Open starts a new
+	// segment earlier if one would take more than 1 MiB and more than an eighth of its file system.
 	SegmentBytes int64
 	// SegmentAge is the age of the active segment at which the next append starts a new one. The default is 7
 	// days.
@@ -250,6 +252,7 @@ type Options struct {
 
 	isCopy     bool // The log is the copy that a store is making of another log.
 	isFromOpen bool
+	diskShare  int64 // The size at which a segment is rolled because its file system is small; 0 if there is none.
 
 	role    quorum.Role   // the Backing, if it is that of a member of a cluster
 	entries []fs.DirEntry // of SetSource

@@ -2,6 +2,7 @@ package log
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"sync/atomic"
@@ -26,6 +27,10 @@ func (l *Log) readFailed(offset int64, err error) error {
 		}
 		err = damage
 	}
+	if l.o.ReadOnly && l.o.isFromOpen && lacksBytes(err) && !errors.Is(err, ErrCorrupt) {
+		err = fmt.Errorf("%w: the writer may have removed records from %s since it was opened, so open it again: %w",
+			fs.ErrNotExist, l.o.name(), err)
+	}
 	switch {
 	case l.o.role != nil:
 		l.o.role.ReadFailed(l.o.Partition, err)
@@ -37,12 +42,16 @@ func (l *Log) readFailed(offset int64, err error) error {
 }
 
 // foundDamage remembers the damage with the highest offset that a read has found. The log is damaged
-// until its start has passed that offset. It is safe for concurrent use.
+// until its start has passed that offset, or until a cut has removed all damage that was found. It is safe for
+// concurrent use.
 type foundDamage struct{ last atomic.Pointer[damagedRead] }
 
 type damagedRead struct {
 	offset int64 // -1: unknown
 	err    error
+
+	lowestOffset int64 // of all damage that was found; -1: unknown
+	lowestErr    error
 }
 
 // record remembers the error of a read if it shows damage. It reports whether no damage was known before.
@@ -54,11 +63,36 @@ func (d *foundDamage) record(err error, offset, logStart int64) (first bool) {
 	}
 	for {
 		known := d.last.Load()
-		if first = !known.remains(logStart); !first && offset <= known.offset {
+		first = !known.remains(logStart)
+		next := damagedRead{offset: offset, err: err, lowestOffset: offset, lowestErr: err}
+		switch {
+		case first:
+		case offset > known.offset:
+			next.lowestOffset, next.lowestErr = known.lowestOffset, known.lowestErr
+		case offset >= 0 && offset < known.lowestOffset:
+			next.offset, next.err = known.offset, known.err
+		default:
 			return false
 		}
-		if d.last.CompareAndSwap(known, &damagedRead{offset, err}) {
+		if d.last.CompareAndSwap(known, new(next)) {
 			return first
+		}
+	}
+}
+
+// cut forgets the damage from an offset on, because those records were removed. With -1 it forgets all damage.
+func (d *foundDamage) cut(offset int64) {
+	for {
+		known := d.last.Load()
+		if known == nil || known.offset < offset {
+			return
+		}
+		var next *damagedRead
+		if known.lowestOffset < offset { // Any offset below the cut may still be damaged.
+			next = &damagedRead{offset: offset - 1, err: known.lowestErr, lowestOffset: known.lowestOffset, lowestErr: known.lowestErr}
+		}
+		if d.last.CompareAndSwap(known, next) {
+			return
 		}
 	}
 }

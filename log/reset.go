@@ -14,11 +14,12 @@ import (
 
 // Reset removes all records, and makes the log begin again at offset, which may be lower or higher than before.
 // All frontiers are then at offset. Like a new log, it knows no producers and no leader epochs, so a leader must
-// call BeginEpoch again. Use Reset for a follower that starts over, or after installing a snapshot.
+// call BeginEpoch again. Use Reset for a follower that starts over, or after installing a snapshot. It keeps the
+// .cut files in which a recovery has saved bytes for the operator.
 //
 // The change is durable when Reset returns, in both durability modes, and it needs no free space. After a crash
 // or an I/O error during the call, the log is either reset, or it has its old start and has lost none, some or
-// all of its records from the end. Call Reset again then.
+// all of its records from the end. It may also have forgotten producers. Call Reset again then.
 //
 // Appends wait meanwhile, and those that still wait for their flush return ErrTruncated. Reads behave as they do
 // during Rewind, and may find the log empty at its old start.
@@ -27,11 +28,15 @@ import (
 //   - ErrOffsetOutOfRange if offset is negative.
 //   - ErrOwned for a partition in the data directory of a store, a cluster node or Kafka.
 //   - ErrInvalidOptions if the program keeps the points of the log itself.
+//   - The error of ctx if it has ended before the call. Nothing has changed.
 //   - ErrOutcomeUnknown if ctx ends once the reset has begun. It continues, and appends wait until it is done.
 //   - ErrLatched after an I/O error, ErrReadOnly, and ErrClosed.
 func (l *Log) Reset(ctx context.Context, offset int64) error {
 	if offset < 0 {
 		return fmt.Errorf("%w: reset %s to offset %d; use 0 or more", ErrOffsetOutOfRange, l.o.name(), offset)
+	}
+	if err := ctx.Err(); err != nil {
+		return err
 	}
 	return l.finish(ctx, func() error {
 		if err := l.checkOnItsOwn("reset"); err != nil {
@@ -66,10 +71,11 @@ func (l *Log) checkOnItsOwn(op string) error {
 }
 
 // reset performs Reset with appends kept out. Each step leaves files that recovery accepts as they are:
-//  1. Lower the recorded points to the log start, as a truncation does, and write a producer snapshot there.
+//  1. Lower the recorded points to the log start, as a truncation does. Save the producers of the deleted
+//     segments, and mark the log as one that needs no other snapshot.
 //  2. Remove the segments from last to first, and then the leader epochs.
 //  3. Write a snapshot at the new offset, and record that offset. A log without segments begins at its recorded start.
-//  4. Remove the other snapshots, and create the first segment.
+//  4. Remove the other snapshots and a mark that is no longer needed, and create the first segment.
 //
 // Removing the first segments first would leave a follower that claims to have deleted records which it needs.
 func (l *Log) reset(ctx context.Context, offset int64) error {
@@ -94,8 +100,11 @@ func (l *Log) reset(ctx context.Context, offset int64) error {
 	l.resetMu.Lock()
 	defer l.resetMu.Unlock()
 	l.front.Reset(start)
-	err := l.snapshotIfPossible(l.producersAtStart(start), start)
+	err := l.saveProducersBefore(start)
 	l.forgetRecordsLocked()
+	if err == nil {
+		err = l.markPlain()
+	}
 	if err == nil {
 		err = l.removeFilesLocked(start)
 	}
@@ -114,19 +123,25 @@ func (l *Log) awaitReset() {
 	defer l.resetMu.Unlock()
 }
 
-// producersAtStart returns the producer state at the log start. It returns an empty one if the deleted batches
-// cannot be read, because Reset must also work on a damaged log.
-func (l *Log) producersAtStart(start int64) *producerstate.Table {
-	if l.table.Len() > 0 {
-		if table, err := l.producersAt(start); err == nil {
-			return table
-		}
+// saveProducersBefore writes a snapshot at the base of the segment that has the log start, which is removed last.
+// The start itself may be inside a batch, where no snapshot can be. It writes none if the deleted batches cannot be
+// read, because Reset must also work on a damaged log.
+func (l *Log) saveProducersBefore(start int64) error {
+	if l.table.Len() == 0 {
+		return nil
 	}
-	return producerstate.New(producerstate.Options{})
+	v := l.view.Load()
+	base := v.segments[max(v.find(start), 0)].Base
+	if slices.Contains(l.snapshots.Offsets(), base) {
+		return nil
+	}
+	if table, err := l.producersAt(base); err == nil && table.Len() > 0 {
+		return l.snapshotIfPossible(table, base)
+	}
+	return nil
 }
 
-// snapshotIfPossible writes a snapshot, so that recovery does not report lost producers for a log that begins at
-// offset. On a full disk it leaves no snapshot there.
+// snapshotIfPossible writes a snapshot for a log that begins at offset. On a full disk it leaves no snapshot there.
 func (l *Log) snapshotIfPossible(table *producerstate.Table, offset int64) error {
 	if offset > 0 {
 		if err := l.snapshots.Store(table.AppendSnapshot(nil), offset); !errors.Is(err, ErrNoSpace) {
@@ -146,6 +161,7 @@ func (l *Log) forgetRecordsLocked() {
 	l.sealing = nil
 	l.unsealed.Store(0)
 	l.heldSnapshot = heldSnapshot{}
+	l.metrics.damage.cut(-1)
 	l.postponed.cut(-1, 0)
 	l.removal.entered = nil
 	l.refusals = producerstate.Refusals{}
@@ -181,6 +197,11 @@ func (l *Log) beginAtLocked(ctx context.Context, offset int64) error {
 	}
 	if err := errors.Join(l.snapshots.RemoveBelow(offset), l.snapshots.RemoveAbove(offset)); err != nil {
 		return err
+	}
+	if offset == 0 || len(l.snapshots.Offsets()) > 0 {
+		if err := l.unmarkPlain(); err != nil {
+			return err
+		}
 	}
 	s, err := l.createSegment(offset, false, 0)
 	if err != nil {

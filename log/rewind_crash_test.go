@@ -44,8 +44,7 @@ type walHistory struct {
 	model   walModel
 	crashes []left // what the crashes during the current call have left
 
-	// fillsDisk makes another program take all free space before some calls and recoveries. Producer snapshots may
-	// then be missing, which is reported although the log has no producers.
+	// fillsDisk makes another program take all free space before some calls and recoveries.
 	fillsDisk bool
 }
 
@@ -199,7 +198,7 @@ func (h *walHistory) recover(mem *vfs.Mem, allowed ...walOutcome) {
 	o := h.options
 	o.FS, o.Workers = mem, ManualWorkers()
 	o.Events = func(e Event) {
-		if e.Kind == EventPointBeyondEnd || (e.Kind == EventProducerStateLost && !h.fillsDisk) {
+		if e.Kind == EventPointBeyondEnd || e.Kind == EventProducerStateLost {
 			h.Errorf("recovery reports %v", e)
 		}
 	}
@@ -236,7 +235,7 @@ func (h *walHistory) verify(mem *vfs.Mem) {
 	report, err := Verify(h.Context(), Options{FS: mem, Dir: "wal"}, VerifyOptions{})
 	succeed(h.T, err)
 	for _, f := range report.Findings {
-		if f.Severity == storage.SeverityDamage && (f.Kind != storage.FindingSnapshot || !h.fillsDisk) {
+		if f.Severity == storage.SeverityDamage {
 			h.Fatalf("Verify finds %+v", f)
 		}
 	}

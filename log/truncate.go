@@ -42,6 +42,7 @@ func (l *Log) Truncate(ctx context.Context, offset int64) error {
 
 // Rewind removes the records from offset on, as Truncate does, even if readers can see them. The high watermark
 // then falls to offset. It is for a write-ahead log, whose program knows itself which records are committed.
+// At or beyond the log end, Rewind removes no record and returns nil.
 //
 // The removal is durable when Rewind returns, in both durability modes. After a crash during the call, the log
 // ends at offset, at its old end, or between them. The time that Rewind takes depends on how much it removes,
@@ -58,7 +59,11 @@ func (l *Log) Truncate(ctx context.Context, offset int64) error {
 //     hard link, because that would change a backup.
 //   - ErrOwned for a partition in the data directory of a store, a cluster node or Kafka.
 //   - ErrInvalidOptions if the program keeps the points of the log itself.
+//   - The error of ctx if it has ended before the call. Nothing has changed.
 func (l *Log) Rewind(ctx context.Context, offset int64) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
 	return l.finish(ctx, func() error {
 		if err := l.checkOnItsOwn("rewind"); err != nil {
 			return err
@@ -335,7 +340,10 @@ func (l *Log) epochsEnd(offset int64) int64 {
 func (l *Log) dropEpochs(offset int64) error {
 	before := l.epochs.Stored()
 	l.epochs.TruncateEnd(offset)
-	switch err := l.epochs.Write(l.o.FS, l.o.Dir); {
+	if l.alone.points != nil && len(l.epochs.Stored()) == len(before) { // Other changes can wait for a checkpoint.
+		return nil
+	}
+	switch err := l.writeCutEpochs(); {
 	case vfs.IsShortage(err):
 		l.epochs.Restore(before)
 		return err
@@ -343,6 +351,11 @@ func (l *Log) dropEpochs(offset int64) error {
 		return l.fail("write the leader epochs of", err)
 	}
 	return nil
+}
+
+// writeCutEpochs writes the leader epochs for a truncation, which may use the log's spare for that.
+func (l *Log) writeCutEpochs() error {
+	return l.withSpare(func() error { return l.epochs.Write(l.o.FS, l.o.Dir) })
 }
 
 // batchStart returns the byte position of the batch that begins at offset.
@@ -410,10 +423,15 @@ func (l *Log) truncateLocked(v *view, i int, t *truncation) error {
 		return err
 	}
 	c := l.config.Load()
-	active, err := v.segments[i].Truncated(t.offset, t.pos, c.SegmentBytes, c.IndexIntervalBytes)
+	var active *segment.Segment
+	err := l.withSpare(func() (err error) {
+		active, err = v.segments[i].Truncated(t.offset, t.pos, c.SegmentBytes, c.IndexIntervalBytes)
+		return err
+	})
 	if err != nil {
 		return err
 	}
+	l.metrics.damage.cut(t.offset)
 	old, segments := v.segments[i], append(v.segments[:i:i], active)
 	l.view.Store(&view{segments})
 	l.active, l.rollAfter = active, l.o.Now().UnixMilli()
@@ -471,7 +489,7 @@ func (l *Log) truncateEpochs(offset int64) error {
 	before := len(l.epochs.Stored())
 	l.epochs.TruncateEnd(l.epochsEnd(offset))
 	isShorter := len(l.epochs.Stored()) < before
-	err := l.epochs.Write(l.o.FS, l.o.Dir)
+	err := l.writeCutEpochs()
 	if errors.Is(err, ErrNoSpace) && !isShorter { // The file is no more wrong than before the truncation.
 		return nil
 	}

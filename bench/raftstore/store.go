@@ -22,6 +22,9 @@ import (
 // entryBytesMax is the default limit for the size of an entry. It is the same as in raft-wal.
 const entryBytesMax = 64 << 20
 
+// segmentBytes is the default size of a segment. It also limits the total of one append, so it exceeds entryBytesMax.
+const segmentBytes = 2 * entryBytesMax
+
 // Store implements raft.LogStore and raft.MonotonicLogStore. It is safe for concurrent use.
 type Store struct {
 	log *log.Log
@@ -33,9 +36,15 @@ type Store struct {
 }
 
 // Open opens or creates the store in a directory. The zero options flush every append.
+//
+// Raft keeps its last entries, and the log frees only whole segments. If the store has less than 1 GiB of a disk
+// that it shares with other files, set Config.SegmentBytes to an eighth of that space or less.
 func Open(dir string, o log.Options) (*Store, error) {
 	if o.Config.BatchBytesMax == 0 {
 		o.Config.BatchBytesMax = entryBytesMax
+	}
+	if o.Config.SegmentBytes == 0 {
+		o.Config.SegmentBytes = min(max(segmentBytes, 2*int64(o.Config.BatchBytesMax)), log.SegmentBytesLimit)
 	}
 	l, err := log.Open(dir, o)
 	if err != nil {

@@ -51,6 +51,7 @@ const (
 	LogPoints    = "oncelog.points"
 	LogLock      = "oncelog.lock"
 	LogSpare     = "oncelog.spare"
+	LogPlain     = "oncelog.plain"
 )
 
 // The fixed parts of other names.
