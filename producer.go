@@ -50,6 +50,9 @@ type ProducerOptions struct {
 const (
 	defaultBatchBytes = 64 << 10
 	defaultLinger     = 5 * time.Millisecond
+	// retryPause is how long the timer waits before it tries batches again that it could not append. On a full disk,
+	// each attempt makes the store look for space.
+	retryPause = 100 * time.Millisecond
 )
 
 // Producer sends records in batches. Each record is stored once, in the order in which the
@@ -240,7 +243,7 @@ func (p *Producer) send(ctx context.Context, t *Txn, topic string, to *TopicPart
 	}
 	p.losses.sentAgain(sender)
 	if l.open != nil {
-		p.arm()
+		p.arm(0)
 	}
 	return a, nil
 }
@@ -253,16 +256,16 @@ func (p *Producer) caller() goroutine.Token {
 	return goroutine.Current()
 }
 
-// arm starts the timer that appends incomplete batches. With Linger below 0 it is needed if a
-// batch could not be appended at once.
+// arm starts the timer that appends incomplete batches, after the linger time but no sooner than least. With Linger
+// below 0 it is needed if a batch could not be appended at once.
 //
 // The timer is not created in advance. The runtime can keep a stopped timer until the time for which it was
 // set, and the timer would keep the producer in memory for as long.
-func (p *Producer) arm() {
+func (p *Producer) arm(least time.Duration) {
 	if p.armed.Load() || p.armed.Swap(true) {
 		return
 	}
-	delay := cmp.Or(max(p.o.Linger, 0), defaultLinger)
+	delay := max(cmp.Or(max(p.o.Linger, 0), defaultLinger), least)
 	if timer := p.linger.Load(); timer != nil {
 		timer.Reset(delay)
 		return
@@ -308,7 +311,7 @@ func (p *Producer) lingered() {
 	}
 	p.followPartitions()
 	if again {
-		p.arm()
+		p.arm(retryPause)
 	}
 }
 
