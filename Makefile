@@ -26,7 +26,7 @@ TIERKILLS ?= 10
 POWERTIME ?= 1m
 # make kernels: the series of Debian's kernels to boot.
 KERNELS ?= 6.1 6.12
-# make sim, stress, kill and power-loss: 1 writes every share of a journal run directly into its segment.
+# make sim, stress, kill and power-loss: 1 writes every portion of a journal run directly into its segment.
 SHARE ?= 0
 # The same targets: 1 makes flushes overlap as on a slow disk.
 OVERLAP ?= 0

@@ -25,9 +25,6 @@ const (
 	ReadCommitted = log.ReadCommitted
 )
 
-// noLog has the checks of package log that need no log.
-var noLog = hook.Log(nil)
-
 // Fetched is the result of reading one partition. It contains whole batches, exactly as they are
 // stored. Its methods Batches and Bytes return them, and NextOffset returns the offset to read next.
 // View and SendFile use the batches of a fetch with InPlace without copying them. The batches and
@@ -126,7 +123,7 @@ func (r *FetchResult) Close() {
 // In a read-only store, Fetch returns the data that existed at Open, however long it waits. Only a
 // Reader follows the appends of another process.
 func (s *Store) Fetch(ctx context.Context, requests []FetchRequest, o FetchOptions) ([]FetchResult, error) {
-	if err := noLog.CheckIsolation(o.Isolation); err != nil {
+	if err := hook.CheckIsolation(o.Isolation); err != nil {
 		return nil, err
 	}
 	if o.BytesMax == 0 {

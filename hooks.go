@@ -40,7 +40,7 @@ func init() {
 // OpenHeld opens the directory of a cluster node. Without a valid key, it returns ErrOwned.
 //
 // Deprecated: programs cannot get a key. Use package cluster.
-func OpenHeld(k owner.Key, dir string, o Options, n catalog.Node) (*held, error) {
+func OpenHeld(k owner.Key, dir string, o Options, n catalog.Node) (*nodeStores, error) {
 	if !k.Fits() {
 		return nil, ErrOwned
 	}

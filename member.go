@@ -13,32 +13,32 @@ import (
 	"github.com/oncelog/oncelog/txn"
 )
 
-// held is a store that a node of a cluster has opened. The store of a member follows; Promote puts a
+// nodeStores has the stores of one cluster node. The first one follows, and Promote puts a
 // second one on the same catalog.
-type held struct {
+type nodeStores struct {
 	first    *Store
 	leader   atomic.Pointer[Store]
 	defaults string // the property that first is configured with
 }
 
 // openNode opens the directory of a cluster node.
-func openNode(dir string, o Options, n catalog.Node) (*held, error) {
+func openNode(dir string, o Options, n catalog.Node) (*nodeStores, error) {
 	s, err := open(dir, o, n)
 	if err != nil {
 		return nil, err
 	}
-	return &held{first: s, defaults: s.catalog.StoredProperty(defaultsProperty)}, nil
+	return &nodeStores{first: s, defaults: s.catalog.StoredProperty(defaultsProperty)}, nil
 }
 
 // Catalog returns the catalog of the stores.
-func (h *held) Catalog() *catalog.Catalog { return h.first.catalog }
+func (h *nodeStores) Catalog() *catalog.Catalog { return h.first.catalog }
 
 // First returns the store that openNode has opened.
-func (h *held) First() *Store { return h.first }
+func (h *nodeStores) First() *Store { return h.first }
 
 // Promote returns the store of a leader, which starts as a store does after a crash: it completes
 // decided transactions, and configures the topics.
-func (h *held) Promote(ctx context.Context, term int32, q quorum.Quorum) (*Store, error) {
+func (h *nodeStores) Promote(ctx context.Context, term int32, q quorum.Quorum) (*Store, error) {
 	f := h.first
 	m := f.catalog.Member()
 	if err := m.Promote(ctx, term, q); err != nil {
@@ -56,7 +56,7 @@ func (h *held) Promote(ctx context.Context, term int32, q quorum.Quorum) (*Store
 
 // Refresh makes the store of a follower use the defaults of topics that it has applied. One goroutine
 // at a time may call it.
-func (h *held) Refresh(ctx context.Context) error {
+func (h *nodeStores) Refresh(ctx context.Context) error {
 	s := h.first
 	now := s.catalog.StoredProperty(defaultsProperty)
 	if now == h.defaults || s.options.Kafka == nil {
@@ -67,7 +67,7 @@ func (h *held) Refresh(ctx context.Context) error {
 }
 
 // Work is Store.Work for the present role.
-func (h *held) Work(ctx context.Context) {
+func (h *nodeStores) Work(ctx context.Context) {
 	if s := h.leader.Load(); s != nil {
 		s.Work(ctx)
 	} else {
@@ -77,7 +77,7 @@ func (h *held) Work(ctx context.Context) {
 
 // Resigning is called before a leader hands its lead over, while it can still append. The records that its queues
 // hold then cost no delivery, and those that its producers hold are appended.
-func (h *held) Resigning(ctx context.Context) {
+func (h *nodeStores) Resigning(ctx context.Context) {
 	if s := h.leader.Load(); s != nil {
 		if err := s.stopProducers(ctx); err != nil && s.options.Logger != nil {
 			s.options.Logger.Warn("append the last records before the node hands its lead over", "error", err)
@@ -88,7 +88,7 @@ func (h *held) Resigning(ctx context.Context) {
 
 // LastPoint returns the function that tries a last restore point after a term, or nil if the store has
 // written none in the background.
-func (h *held) LastPoint() func(context.Context) {
+func (h *nodeStores) LastPoint() func(context.Context) {
 	if s := h.leader.Load(); s != nil && s.writesLastPoint() {
 		return s.writeLastPoint
 	}
@@ -96,7 +96,7 @@ func (h *held) LastPoint() func(context.Context) {
 }
 
 // Close closes the stores.
-func (h *held) Close(ctx context.Context) error {
+func (h *nodeStores) Close(ctx context.Context) error {
 	if s := h.leader.Load(); s != nil {
 		h.first.stopWork(ctx)
 		return s.close(ctx)

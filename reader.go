@@ -7,6 +7,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/store/consumerview"
+	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -56,7 +57,7 @@ func (o *ReaderOptions) validate() error {
 	case o.Reset > ResetNone:
 		return fmt.Errorf("%w: Reset is %d, want ResetEarliest, ResetLatest or ResetNone", ErrInvalidOptions, o.Reset)
 	}
-	return noLog.CheckIsolation(o.Isolation)
+	return hook.CheckIsolation(o.Isolation)
 }
 
 // Reader returns the records of some partitions. Those of one partition are in the order of

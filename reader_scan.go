@@ -97,7 +97,7 @@ func (r *Reader) scanResult(ctx context.Context, l *readerLoop, s *source, f *Fe
 // scanRecords is the part of scanResult that runs in the view. It also returns errMoved if it cannot
 // take the guard again.
 func (r *Reader) scanRecords(ctx context.Context, l *readerLoop, s *source, f *Fetched, at *scanned, each func(*Record) error) error {
-	logs, drops, ended := hook.Log(nil), r.drops, ctx.Done()
+	drops, ended := r.drops, ctx.Done()
 	record := &l.record
 	record.TopicPartition = s.TopicPartition
 	for s.view.Reset(f); s.view.Next(); at.done = at.given {
@@ -115,7 +115,7 @@ func (r *Reader) scanRecords(ctx context.Context, l *readerLoop, s *source, f *F
 		if !r.resume(l) || drops != r.drops {
 			return errMoved
 		}
-		if err := logs.Intact(f); err != nil {
+		if err := hook.Intact(f); err != nil {
 			return err
 		}
 	}

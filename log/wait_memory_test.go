@@ -107,7 +107,7 @@ func TestWaitMemory_NoDescriptorLeft(t *testing.T) {
 func TestLargeBatch_ReclaimsIdleMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 2 * wal.LargeBytes
-		idle := newShareBed(t, 16<<20)
+		idle := newPortionBed(t, 16<<20)
 		idle.queue(1, size)
 		idle.flush()
 		idle.takeMemory()

@@ -49,7 +49,7 @@ func (c *Coordinator) End(ctx context.Context, id string, p batch.Producer, o En
 	if err := c.usable(ctx, id); err != nil {
 		return none, err
 	}
-	if err := hook.Log(nil).CheckDurability(o.Durability); err != nil {
+	if err := hook.CheckDurability(o.Durability); err != nil {
 		return none, fmt.Errorf("%w: %w", ErrInvalidRequest, err)
 	}
 	if o.Prepared {

@@ -184,7 +184,7 @@ func (d *directory) unacknowledgedEnd() (end int64) {
 	root := datadir.Read(d.mem, dir, "")
 	d.ok(root.ReadRecovery(true))
 	defer root.Recovery.Close()
-	s := root.Source(root.Manifest.Member(d.tp))
+	s := root.Source(root.Manifest.StoredPartition(d.tp))
 	for _, f := range d.listing().Segments {
 		d.eachBatch(s.View(s.Pieces), f, func(b batch.Batch, _ int64) { end = b.NextOffset() })
 	}

@@ -42,7 +42,7 @@ func (v *Verifier) checkHoles(ctx context.Context, s logscan.Source, r *storage.
 	if v.root == nil || s.Partition.Internal() || v.gone(filepath.Join(v.Dir, tier.StatePartition.String())) {
 		return nil
 	}
-	m := v.root.Manifest.Member(s.Partition)
+	m := v.root.Manifest.StoredPartition(s.Partition)
 	if m.Topic.Compacted { // such a topic is never tiered
 		return nil
 	}
@@ -68,7 +68,7 @@ func (v *Verifier) readTable(ctx context.Context) error {
 		return nil
 	}
 	w := &tableWatch{store: salvage.New(nil, "")}
-	s := v.root.Source(v.root.Manifest.Member(tier.StatePartition))
+	s := v.root.Source(v.root.Manifest.StoredPartition(tier.StatePartition))
 	_, err := verify.Watch(ctx, s, storage.VerifyOptions{}, w.Kept)
 	if err = errors.Join(err, w.err); err != nil {
 		return fmt.Errorf("read the table of uploaded segments: %w", err)

@@ -107,7 +107,7 @@ func (d *directory) loseLastSegment() {
 func (d *directory) changeLargeBatch(change func(content []byte, pos int64) []byte) {
 	root := datadir.Read(d.mem, dir, "")
 	d.ok(root.ReadRecovery(true))
-	s := root.Source(root.Manifest.Member(d.tp))
+	s := root.Source(root.Manifest.StoredPartition(d.tp))
 	for _, r := range s.References {
 		if name := s.Path(r.Segment, segment.KindLog); r.First >= s.Points.RecoveryPoint {
 			content, err := vfs.ReadFile(d.mem, name, 1<<30)

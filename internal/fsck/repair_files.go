@@ -148,7 +148,7 @@ func (v *repairView) writePoints(ctx context.Context) error {
 		points := b.Get(p.Partition)
 		if v.damaged(checkpoint.LogStartFile) && p.Err == nil {
 			points.LogStart = p.LogStart
-			if s := v.Source(v.Manifest.Member(p.Partition)); s.Gaps.OwnTier { // it may start before its first segment
+			if s := v.Source(v.Manifest.StoredPartition(p.Partition)); s.Gaps.OwnTier { // it may start before its first segment
 				epochs, err := s.ReadEpochs()
 				if err != nil {
 					return err

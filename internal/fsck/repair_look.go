@@ -27,10 +27,10 @@ import (
 type repairView struct {
 	*datadir.Dir // with the manifest as it should be
 	now          func() time.Time
-	members      []datadir.Member
+	members      []datadir.StoredPartition
 	partitions   []storage.PartitionRepair
-	files        []storage.RepairFile // damaged, at the root
-	missing      []datadir.Member     // tiered partitions without a directory, which the repair creates
+	files        []storage.RepairFile      // damaged, at the root
+	missing      []datadir.StoredPartition // tiered partitions without a directory, which the repair creates
 	tiered       map[topic.Partition]bool
 
 	salvaged bool             // the contents of Recovery replace journal, write buffer and rescue file
@@ -120,7 +120,7 @@ func (r *repairer) look(ctx context.Context) (*repairView, error) {
 }
 
 // partition returns a partition as it would be opened.
-func (v *repairView) partition(m datadir.Member) repair.Partition {
+func (v *repairView) partition(m datadir.StoredPartition) repair.Partition {
 	o := repair.Partition{Source: v.Source(m), Now: v.now, LostPower: v.LostPower(m)}
 	if o.FS = patient(o.FS); m.Missing {
 		o.FS = v.vacant(m)
@@ -143,7 +143,7 @@ func (v *repairView) writesFirst() bool {
 // written returns a partition as it is after that. Then everything in the segments was on the
 // device, so that a gap is damage and not the end of the log. If no recovery point is known, it is
 // above everything.
-func (v *repairView) written(m datadir.Member) repair.Partition {
+func (v *repairView) written(m datadir.StoredPartition) repair.Partition {
 	o := v.partition(m)
 	if !v.writesFirst() {
 		return o
@@ -161,7 +161,7 @@ func (v *repairView) written(m datadir.Member) repair.Partition {
 }
 
 // plan decides what to do about one partition.
-func (r *repairer) plan(ctx context.Context, v *repairView, m datadir.Member) (storage.PartitionRepair, error) {
+func (r *repairer) plan(ctx context.Context, v *repairView, m datadir.StoredPartition) (storage.PartitionRepair, error) {
 	p := storage.PartitionRepair{RepairPlan: storage.RepairPlan{Partition: m.Partition}, Err: m.Err}
 	if m.Err != nil && !(m.Missing && (m.Topic.Tiered || m.Partition == tier.StatePartition)) {
 		return p, nil
@@ -244,7 +244,7 @@ func (v *repairView) planSettled(ctx context.Context, settled repair.Partition, 
 }
 
 // load returns the error with which a partition is refused, or nil.
-func (v *repairView) load(m datadir.Member) error {
+func (v *repairView) load(m datadir.StoredPartition) error {
 	o := log.Options{ReadOnly: true, Now: v.now}
 	o.SetSource(v.partition(m).Source)
 	l, err := log.Load(o)

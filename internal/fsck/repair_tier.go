@@ -60,7 +60,7 @@ func (r *repairer) readTable(ctx context.Context, v *repairView) error {
 	w := &tableWatch{store: salvage.New(b, v.Manifest.Properties[tier.Property])}
 	w.store.Accept = r.o.AcceptIncomplete
 	r.uploads = uploads{store: w.store, histories: map[topic.Partition]*salvage.History{}, holes: map[topic.Partition]error{}}
-	if i := slices.IndexFunc(v.members, func(m datadir.Member) bool { return m.Partition == tier.StatePartition }); i >= 0 {
+	if i := slices.IndexFunc(v.members, func(m datadir.StoredPartition) bool { return m.Partition == tier.StatePartition }); i >= 0 {
 		m := v.members[i]
 		err := v.written(m).Salvage(ctx, storage.RepairOptions{Refused: v.load(m), Watch: w})
 		if err != nil && !errors.Is(err, storage.ErrCorrupt) && !datadir.ConcernsFile(err) { // its plan reports these
@@ -77,7 +77,7 @@ func (r *repairer) readTable(ctx context.Context, v *repairView) error {
 }
 
 // history returns the uploads of a partition, or nil if it is not tiered.
-func (r *repairer) history(ctx context.Context, m datadir.Member, o *repair.Partition) (h *salvage.History, known bool, err error) {
+func (r *repairer) history(ctx context.Context, m datadir.StoredPartition, o *repair.Partition) (h *salvage.History, known bool, err error) {
 	// A topic whose manifest was rebuilt has lost its mark, and counts as foreign.
 	if h, known = r.uploads.histories[m.Partition]; known || m.Partition.Internal() || !m.Topic.Tiered && !m.Topic.Foreign {
 		return h, known, nil
@@ -115,7 +115,7 @@ func logStart(s *logscan.Source, first int64) (int64, error) {
 }
 
 // planTiered plans the repair of a partition with regard to the bucket.
-func (r *repairer) planTiered(ctx context.Context, v *repairView, m datadir.Member, ro storage.RepairOptions) (*storage.RepairPlan, error) {
+func (r *repairer) planTiered(ctx context.Context, v *repairView, m datadir.StoredPartition, ro storage.RepairOptions) (*storage.RepairPlan, error) {
 	o, incomplete := v.written(m), r.uploads.store.Incomplete
 	h, known, err := r.history(ctx, m, &o)
 	if err != nil {
@@ -162,13 +162,13 @@ func (r *repairer) planTiered(ctx context.Context, v *repairView, m datadir.Memb
 	return plan, r.uploads.noteHoles(ctx, m.Partition, h)
 }
 
-func tierKey(m datadir.Member) tier.Key {
+func tierKey(m datadir.StoredPartition) tier.Key {
 	return tier.Key{Topic: m.Key().Topic, Partition: m.Partition.Index}
 }
 
 // checkUntiered returns an error if the disk lacks uploaded offsets of a topic that is not tiered according to
 // the manifest, which then is an old copy. The plan would give them up.
-func (r *repairer) checkUntiered(ctx context.Context, m datadir.Member, s logscan.Source, plan *storage.RepairPlan) error {
+func (r *repairer) checkUntiered(ctx context.Context, m datadir.StoredPartition, s logscan.Source, plan *storage.RepairPlan) error {
 	if uploaded, err := r.uploads.store.HasSegments(tierKey(m)); !uploaded {
 		return err
 	}
@@ -187,7 +187,7 @@ func (v *repairView) mayBeTiered() bool {
 }
 
 // checkGaps returns an error if offsets before the first local segment are in no known segment.
-func checkGaps(v *repairView, m datadir.Member, h *salvage.History, o *repair.Partition) error {
+func checkGaps(v *repairView, m datadir.StoredPartition, h *salvage.History, o *repair.Partition) error {
 	first, _, err := o.FirstBase()
 	gaps := h.Gaps(first)
 	if m.Topic.Foreign && !v.Own && len(gaps) > 0 && gaps[0].First == h.Start() { // Kafka may have tiered them
@@ -254,7 +254,7 @@ func (r *repairer) reportFound() {
 }
 
 // vacant returns a file system with an empty directory in the place of a missing one.
-func (v *repairView) vacant(m datadir.Member) vfs.FS {
+func (v *repairView) vacant(m datadir.StoredPartition) vfs.FS {
 	files := vfs.NewMem()
 	var create func(dir string)
 	create = func(dir string) {
@@ -268,7 +268,7 @@ func (v *repairView) vacant(m datadir.Member) vfs.FS {
 }
 
 // addMissing plans the creation of the directory of a partition.
-func (v *repairView) addMissing(m datadir.Member, p *storage.PartitionRepair) {
+func (v *repairView) addMissing(m datadir.StoredPartition, p *storage.PartitionRepair) {
 	v.missing = append(v.missing, m)
 	p.Steps = slices.Insert(p.Steps, 0, storage.RepairStep{Kind: storage.RepairRebuild, File: filepath.Join(v.Path, m.Partition.String()),
 		Producer: batch.NoProducer, Reason: "the directory is missing"})

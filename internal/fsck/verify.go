@@ -121,7 +121,7 @@ func (v *Verifier) readRecovery() {
 	}
 	for _, t := range d.Manifest.Topics {
 		for i := range t.Partitions {
-			m := datadir.Member{Partition: topic.Partition{Topic: t.Name, Index: i}, Topic: t}
+			m := datadir.StoredPartition{Partition: topic.Partition{Topic: t.Name, Index: i}, Topic: t}
 			if err := d.Lacks(m); err != nil {
 				v.Found(m.Partition.String(), damage(storage.FindingMemory, filepath.Join(v.Dir, wal.RescueFile), "%v; the partition takes no appends until 'oncelog repair'", err))
 			}
@@ -222,7 +222,7 @@ func (v *Verifier) partition(ctx context.Context, path string, tp topic.Partitio
 	}
 	s, o := logscan.Source{FS: v.FS, Partition: tp}, storage.VerifyOptions{Progress: progress}
 	if v.root != nil {
-		s = v.root.Source(v.root.Manifest.Member(tp))
+		s = v.root.Source(v.root.Manifest.StoredPartition(tp))
 		o.LogStart = func() int64 {
 			now, _ := datadir.ReadCheckpoints(v.FS, v.Dir) // ReadRoot has reported the flaws
 			return now.Get(tp).LogStart
@@ -261,7 +261,7 @@ func (v *Verifier) CheckID(dir string, tp topic.Partition) {
 	case err != nil:
 	case v.belongsElsewhere(tp, m.TopicID):
 		d := datadir.PartitionDir{Partition: tp, ID: m.TopicID}
-		v.Found(tp.String(), damage(storage.FindingFile, path, "%v", d.BelongsElsewhere(v.root.Manifest.Member(tp).Topic.ID)))
+		v.Found(tp.String(), damage(storage.FindingFile, path, "%v", d.BelongsElsewhere(v.root.Manifest.StoredPartition(tp).Topic.ID)))
 	case v.ids == nil:
 		v.ids = map[string]identified{tp.Topic: {m.TopicID, path}}
 	case !known:
@@ -278,12 +278,12 @@ func (v *Verifier) belongsElsewhere(tp topic.Partition, id checkpoint.TopicID) b
 		return false
 	}
 	d := datadir.PartitionDir{Partition: tp, ID: id}
-	want := v.root.Manifest.Member(tp).Topic.ID
+	want := v.root.Manifest.StoredPartition(tp).Topic.ID
 	if want == (checkpoint.TopicID{}) || !d.Contradicts(want) {
 		return false
 	}
 	// A running store may have deleted the topic meanwhile, and created it again.
-	return datadir.Read(v.FS, v.Dir, "").Manifest.Member(tp).Topic.ID == want
+	return datadir.Read(v.FS, v.Dir, "").Manifest.StoredPartition(tp).Topic.ID == want
 }
 
 // CheckMeta checks the identity of a Kafka node, if the directory has one.

@@ -31,8 +31,8 @@ type keeper struct {
 	notified atomic.Bool // damaged may be out of date
 	// crowded is set if an entry found no space. A later one may delete what it adds, and what is there:
 	// so a copy is tried, which deletes first.
-	crowded bool
-	cramped time.Time // of the progress, for which a copy was tried
+	crowded   bool
+	logFullAt time.Time // is the last progress.logFullAt for which the keeper has tried a copy
 
 	failedAt     time.Time
 	failPause    time.Duration
@@ -225,8 +225,8 @@ func (k *keeper) serve() error {
 			k.heal(damaged)
 		case applied < p.commit:
 			err = k.apply(max(applied, base.Index)+1, p.commit)
-		case p.cramped != k.cramped:
-			if k.cramped = p.cramped; !p.mayLead && len(k.sources()) > 0 {
+		case p.logFullAt != k.logFullAt:
+			if k.logFullAt = p.logFullAt; !p.mayLead && len(k.sources()) > 0 {
 				k.copyStore(applied)
 			}
 		default:
@@ -246,8 +246,8 @@ func (k *keeper) serve() error {
 // has the entry with an index, only the store's rollback point leads to whole transactions. If the log cannot take
 // that many entries, a copy reaches that index instead.
 func (k *keeper) awaitEntries(p progress, applied, index uint64) {
-	if p.cramped != k.cramped || k.log.Volume(applied, p.commit) >= backlogBytesMax {
-		k.cramped = p.cramped
+	if p.logFullAt != k.logFullAt || k.log.Volume(applied, p.commit) >= backlogBytesMax {
+		k.logFullAt = p.logFullAt
 		k.copyStore(index)
 		return
 	}

@@ -25,8 +25,8 @@ const (
 	greetTicks    = 2
 	// noRoomPause is how long Raft rests after its log found no space.
 	noRoomPause = 500 * time.Millisecond
-	// crampPause is the time between two copies with which the store then tries to make space.
-	crampPause = 5 * time.Second
+	// logFullCopyPause is the time between two copies with which the store then tries to make space.
+	logFullCopyPause = 5 * time.Second
 	// backlogBytesMax limits the committed entries that a follower has not applied, and so the
 	// time that it needs to take the lead.
 	backlogBytesMax = 64 << 20
@@ -50,14 +50,14 @@ type loop struct {
 
 	preparation *preparation // that is running, or nil
 
-	raft     *raft.RawNode // nil until the node has a cluster, and while it rests
-	resumeAt time.Time
-	lacks    string    // why it rests
-	cramped  time.Time // see progress
-	soft     raft.SoftState
-	commit   uint64 // Raft has handed out the entries up to this one
-	proven   uint64 // the term of that entry
-	written  bool   // the log was written since the last tick
+	raft      *raft.RawNode // nil until the node has a cluster, and while it rests
+	resumeAt  time.Time
+	lacks     string    // why it rests
+	logFullAt time.Time // see progress
+	soft      raft.SoftState
+	commit    uint64 // Raft has handed out the entries up to this one
+	proven    uint64 // the term of that entry
+	written   bool   // the log was written since the last tick
 
 	shares   map[*pb.Entry]*raftlog.Share // of the entries that were stepped since the last drain
 	outbox   outbox
@@ -257,8 +257,8 @@ func (l *loop) fail(err error) {
 		l.rest()
 		l.resumeAt = l.tasks.now().Add(noRoomPause)
 		late := errors.Is(err, raftlog.ErrNoFile)
-		if s := l.Status(); !late && l.now.Sub(l.cramped) >= crampPause && slices.ContainsFunc(s.Members, func(m MemberStatus) bool { return m.Alive && m.Applied > s.Applied }) {
-			l.cramped = l.now
+		if s := l.Status(); !late && l.now.Sub(l.logFullAt) >= logFullCopyPause && slices.ContainsFunc(s.Members, func(m MemberStatus) bool { return m.Alive && m.Applied > s.Applied }) {
+			l.logFullAt = l.now
 		}
 		if l.lacks = "space on its disk"; vfs.IsOutOfFiles(err) {
 			l.lacks = "a free file descriptor; raise its limit of open files"
@@ -355,7 +355,7 @@ func (l *loop) leads() bool { return l.isLeader() && l.proven == l.state.Term }
 // showProgress wakes the keeper if it has something to do.
 func (l *loop) showProgress() {
 	p := progress{member: l.enrolled, commit: l.commit, offer: l.offer.GetSnapshot().GetMetadata().GetIndex(),
-		elected: l.isLeader(), mayLead: l.mayLead(), yield: l.handover != nil, full: l.Status().Full, cramped: l.cramped, erases: l.erasure.upTo}
+		elected: l.isLeader(), mayLead: l.mayLead(), yield: l.handover != nil, full: l.Status().Full, logFullAt: l.logFullAt, erases: l.erasure.upTo}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	old := l.progress

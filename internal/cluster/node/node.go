@@ -62,10 +62,10 @@ type progress struct {
 	mayLead bool   // the node is Raft's leader, and the store should be promoted
 	yield   bool   // the lead is being handed over
 	full    bool
-	// cramped is when the log has last found no space for entries that others have applied. One of these
+	// logFullAt is when the log has last found no space for entries that others have applied. One of these
 	// may delete records, so the store tries a copy, which deletes first.
-	cramped time.Time
-	erases  uint64 // the store must record its index soon, up to this entry; see erasure
+	logFullAt time.Time
+	erases    uint64 // the store must record its index soon, up to this entry; see erasure
 }
 
 // holding is what the keeper and the checkpointer show of the store.

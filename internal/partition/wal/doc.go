@@ -15,7 +15,7 @@
 //
 // To publish an append is to give it its offsets and its place in the order of all logs. A run is
 // the data that one flush writes to the journal, and the flusher is the goroutine that is writing it.
-// A portion, which the code calls a share, is the contiguous bytes that one log has in a run. A piece
+// A portion is the contiguous bytes that one log has in a run. A piece
 // is bytes from the journal or the mapped file that recovery writes to a position in a segment.
 //
 // Everything a crash leaves is read by ReadRecovery. What it has of a log are Pieces: View

@@ -111,7 +111,7 @@ func (b *backup) cutRefused() (err error) {
 	}
 	b.left.Checkpoints, b.stops = c.checkpoints, datadir.NewRefusals()
 	for _, p := range refused {
-		m := b.manifest.Member(p.Partition)
+		m := b.manifest.StoredPartition(p.Partition)
 		b.stops.Put(m, b.left.Stop(m))
 	}
 	return err
@@ -122,7 +122,7 @@ func (b *backup) cutRefused() (err error) {
 func (b *backup) writeRefused() error {
 	var rescue wal.Rescue
 	for _, p := range b.partitions {
-		if m := b.manifest.Member(p.Partition); p.Refused != nil && b.left.Recovery != nil {
+		if m := b.manifest.StoredPartition(p.Partition); p.Refused != nil && b.left.Recovery != nil {
 			rescue.Add(b.left.Recovery, m.Key(), b.left.Lacks(m) != nil)
 		}
 	}

@@ -30,7 +30,7 @@ type leaderEpochs struct {
 }
 
 // read reads the table of leader epochs. It keeps the entries of these partitions only.
-func (t *leaderEpochs) read(members []datadir.Member) error {
+func (t *leaderEpochs) read(members []datadir.StoredPartition) error {
 	filed, err := leaderepoch.Read(t.fs, t.o.Dir)
 	damaged := errors.Is(err, leaderepoch.ErrDamaged)
 	if damaged {
@@ -51,7 +51,7 @@ func (t *leaderEpochs) read(members []datadir.Member) error {
 
 // beginAgain gives a reopened log its epoch. Readers have seen the offsets below
 // visible. The caller holds changeMu.
-func (t *leaderEpochs) beginAgain(m datadir.Member, l *log.Log, visible int64) error {
+func (t *leaderEpochs) beginAgain(m datadir.StoredPartition, l *log.Log, visible int64) error {
 	next := maps.Clone(t.durable)
 	if l.Frontiers().LogEnd < visible {
 		next.Require(m.EpochKey(), leaderepoch.NeedLost)
@@ -61,7 +61,7 @@ func (t *leaderEpochs) beginAgain(m datadir.Member, l *log.Log, visible int64) e
 }
 
 // begin decides on the epoch of one log, and updates its entry in next.
-func (t *leaderEpochs) begin(next leaderepoch.Table, m datadir.Member, l *log.Log, byClock int32) {
+func (t *leaderEpochs) begin(next leaderepoch.Table, m datadir.StoredPartition, l *log.Log, byClock int32) {
 	if t.elected() {
 		return
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -262,7 +263,7 @@ func (e *eraser) sweep(ctx context.Context, due []shortened, secure bool, failed
 	for i, s := range due {
 		logs[i] = s.log
 	}
-	errs := own(nil).SweepAll(ctx, logs, secure, e.o.each)
+	errs := hook.SweepAll(ctx, logs, secure, e.o.each)
 	for i, s := range due {
 		if errs[i] == nil {
 			errs[i] = own(s.log).CheckSwept(ctx, s.start)

@@ -23,9 +23,9 @@ import (
 type growth struct {
 	c       *Catalog
 	change  *datadir.Change
-	topic   datadir.Topic    // as it is after the change
-	from    int32            // the index of the first new partition
-	members []datadir.Member // the new partitions
+	topic   datadir.Topic             // as it is after the change
+	from    int32                     // the index of the first new partition
+	members []datadir.StoredPartition // the new partitions
 }
 
 // grow applies a change that creates the partitions of a topic from an index on.
@@ -33,7 +33,7 @@ func (c *Catalog) grow(ctx context.Context, ch *datadir.Change, from int32) erro
 	g := &growth{c: c, change: ch, topic: ch.Topics[0], from: from}
 	for i := from; i < g.topic.Partitions; i++ {
 		tp := topic.Partition{Topic: g.topic.Name, Index: i}
-		g.members = append(g.members, datadir.Member{Partition: tp, Topic: g.topic})
+		g.members = append(g.members, datadir.StoredPartition{Partition: tp, Topic: g.topic})
 	}
 	return g.apply(ctx)
 }
@@ -179,7 +179,7 @@ func (g *growth) makeDirsTogether() error {
 func (g *growth) unsyncedParallelism() int { return min(g.c.o.Parallelism, runtime.GOMAXPROCS(0)) }
 
 // makeDir creates the directory of a new partition, and writes its topic id with write.
-func (g *growth) makeDir(m *datadir.Member, write func(fsys vfs.FS, path string, content []byte) error) error {
+func (g *growth) makeDir(m *datadir.StoredPartition, write func(fsys vfs.FS, path string, content []byte) error) error {
 	fsys := g.c.reserve.withoutReserve() // the reserve is only for operations that free space
 	dir := filepath.Join(g.c.dir, m.Partition.String())
 	if err := fsys.Mkdir(dir, 0o755); err == nil {

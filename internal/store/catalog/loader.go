@@ -32,7 +32,7 @@ func (ld loader) dir() datadir.Dir {
 }
 
 // options returns the options for the log of a partition.
-func (ld loader) options(m datadir.Member, points log.Points) log.Options {
+func (ld loader) options(m datadir.StoredPartition, points log.Points) log.Options {
 	c := ld.c
 	o, d := c.o.Log, ld.dir()
 	o.SetSource(d.Source(m))
@@ -56,7 +56,7 @@ func (ld loader) options(m datadir.Member, points log.Points) log.Options {
 }
 
 // open loads and recovers the log of a partition on a cluster node.
-func (ld loader) open(m datadir.Member, points log.Points) (*log.Log, error) {
+func (ld loader) open(m datadir.StoredPartition, points log.Points) (*log.Log, error) {
 	l, err := log.Load(ld.options(m, points))
 	if err != nil {
 		return nil, err
@@ -72,7 +72,7 @@ func (ld loader) open(m datadir.Member, points log.Points) (*log.Log, error) {
 }
 
 // lostRescue returns the error for a partition whose records the rescue file has lost, or nil.
-func (ld loader) lostRescue(m datadir.Member) error {
+func (ld loader) lostRescue(m datadir.StoredPartition) error {
 	d := ld.dir()
 	return repairable(ld.c.dir, d.Lacks(m))
 }
@@ -80,7 +80,7 @@ func (ld loader) lostRescue(m datadir.Member) error {
 // readAround opens a partition that refuses to open because of damage, so that readers get
 // what is not damaged. The log takes no appends and changes nothing. The returned error is
 // refusal, joined with the reason if nothing can be read.
-func (ld loader) readAround(m datadir.Member, refusal error) (*log.Log, error) {
+func (ld loader) readAround(m datadir.StoredPartition, refusal error) (*log.Log, error) {
 	if !errors.Is(refusal, log.ErrCorrupt) || errors.Is(refusal, logscan.ErrStartBeyondEnd) {
 		return nil, refusal
 	}
@@ -108,7 +108,7 @@ func (ld loader) readAround(m datadir.Member, refusal error) (*log.Log, error) {
 }
 
 // reload loads and recovers the log of a partition. Readers have seen the offsets below visible.
-func (ld loader) reload(ctx context.Context, m datadir.Member, visible int64) (*log.Log, error) {
+func (ld loader) reload(ctx context.Context, m datadir.StoredPartition, visible int64) (*log.Log, error) {
 	c := ld.c
 	d := datadir.PartitionDir{Partition: m.Partition}
 	if err := d.Inspect(c.fs, c.dir); errors.Is(err, fs.ErrNotExist) {

@@ -250,7 +250,7 @@ func (h *Healer) Heal(ctx context.Context, peer Peer) error {
 func (t *target) checkPolicy(p *partition) error {
 	t.c.changeMu.Lock()
 	defer t.c.changeMu.Unlock()
-	if theirs := t.manifest.Membership.Index; t.manifest.Member(p.Partition).Topic.Compacted && theirs > t.c.manifest.Membership.Index {
+	if theirs := t.manifest.Membership.Index; t.manifest.StoredPartition(p.Partition).Topic.Compacted && theirs > t.c.manifest.Membership.Index {
 		return fmt.Errorf("%w, after it has applied entry %d", ErrDamaged, theirs)
 	}
 	return nil
@@ -329,7 +329,7 @@ func (t *target) keepDropped(ch *datadir.Change) error {
 	}
 	for _, p := range slices.Clone(t.c.partitionMap.of(ch.Drop)) {
 		t.takeOut(p, fmt.Errorf("%s: %w", p.Partition, ErrUnknownPartition))
-		if _, err := t.keepForRollback(t.c.manifest.Member(p.Partition)); err != nil {
+		if _, err := t.keepForRollback(t.c.manifest.StoredPartition(p.Partition)); err != nil {
 			return err
 		}
 	}

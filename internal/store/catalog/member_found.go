@@ -197,7 +197,7 @@ func (c *Catalog) checkHoles(table *tier.Table, p *partition) error {
 // checkTiered returns an error unless the manifest shows that a partition is tiered, of which only the bucket has an
 // offset. A node opens its partitions without the table, so its readers could skip that offset.
 func (c *Catalog) checkTiered(p *partition, offset int64) error {
-	if c.manifest.Member(p.Partition).Topic.Tiered {
+	if c.manifest.StoredPartition(p.Partition).Topic.Tiered {
 		return nil
 	}
 	return fmt.Errorf("only the bucket has offset %d of %s, but %s is an old or rebuilt one in which the topic is not tiered: "+

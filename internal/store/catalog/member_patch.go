@@ -119,7 +119,7 @@ func (t healing) patchFiles(ctx context.Context, i int, p *partition) (inplace.R
 		defer own(p.log).BeginCopy().End()
 	}
 	c.changeMu.Lock()
-	m, d := c.manifest.Member(p.Partition), loader{c: c}.dir()
+	m, d := c.manifest.StoredPartition(p.Partition), loader{c: c}.dir()
 	d.Refused = nil // batches are restored below the recovery point, however the log was left
 	o := inplace.Options{Source: d.Source(m), SegmentBytes: c.o.logConfig(p.Topic, m.Topic.Config).SegmentBytes, Only: t.known(p).left}
 	c.changeMu.Unlock()
@@ -177,7 +177,7 @@ func (t healing) loadPatched(p *partition) (*partition, error) {
 	if err := c.changeable(); err != nil {
 		return p, err
 	}
-	m, points := c.manifest.Member(p.Partition), c.checkpoints.Get(p.Partition)
+	m, points := c.manifest.StoredPartition(p.Partition), c.checkpoints.Get(p.Partition)
 	if p.log != nil && p.log.Frontiers().LogEnd != points.RecoveryPoint {
 		return p, fmt.Errorf("its recovery point %d is not at its end", points.RecoveryPoint)
 	}
@@ -224,7 +224,7 @@ func (s *Source) readable(p *partition) (l *log.Log, err error) {
 		if !c.current(p) {
 			return nil, log.ErrClosed
 		}
-		l, err = loader{c: c}.readAround(c.manifest.Member(p.Partition), errBehind)
+		l, err = loader{c: c}.readAround(c.manifest.StoredPartition(p.Partition), errBehind)
 		if l == nil {
 			return nil, err
 		}

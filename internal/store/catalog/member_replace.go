@@ -36,7 +36,7 @@ func (t *target) replace(ctx context.Context, i int, p *partition, beforeSwap fu
 		return err
 	}
 	c.changeMu.Lock()
-	m := c.manifest.Member(p.Partition)
+	m := c.manifest.StoredPartition(p.Partition)
 	points := log.Points{RecoveryPoint: planned.End, HighWatermark: planned.End, LogStart: planned.Start, Listed: planned.Start > 0}
 	d := loader{c: c}.dir()
 	o := log.Options{Config: c.o.logConfig(p.Topic, m.Topic.Config), Now: c.o.Log.Now, Clock: c.o.Log.Clock}
@@ -156,7 +156,7 @@ func checkIncoming(ctx context.Context, o log.Options) error {
 
 // swap puts the checked directory in the place of a partition, and opens it. Meanwhile the partition is
 // recorded as behind, so that after a crash it is copied again. The caller holds changeMu.
-func (t *target) swap(p *partition, m datadir.Member, points log.Points, cleaned int64) error {
+func (t *target) swap(p *partition, m datadir.StoredPartition, points log.Points, cleaned int64) error {
 	c, ctx := t.c, context.Background()
 	covered := covers(m, points, p)
 	c.checkpoints.AddDamage(p.Partition, datadir.Behind)
@@ -202,7 +202,7 @@ func (t *target) swap(p *partition, m datadir.Member, points log.Points, cleaned
 }
 
 // covers reports whether received files with some points have every record of a partition.
-func covers(m datadir.Member, points log.Points, p *partition) bool {
+func covers(m datadir.StoredPartition, points log.Points, p *partition) bool {
 	mayLackRecords := m.Topic.Tiered || (m.Topic.Compacted && !p.Internal())
 	return p.log != nil && !mayLackRecords && points.LogStart <= p.log.Frontiers().LogStart
 }

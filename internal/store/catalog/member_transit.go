@@ -249,7 +249,7 @@ func removeReplacedPartitions(fsys vfs.FS, dir string) error {
 
 // keepForRollback renames the directory of a closed partition, if the rollback point needs it. It gives the rollback
 // point up if the directory cannot be renamed. The caller holds changeMu.
-func (m *Member) keepForRollback(p datadir.Member) (kept bool, err error) {
+func (m *Member) keepForRollback(p datadir.StoredPartition) (kept bool, err error) {
 	c, old := m.c, m.transit.rollback.Load()
 	if old == nil {
 		return false, nil

@@ -69,7 +69,7 @@ func (c *Catalog) forgetServed(m *datadir.Manifest) error {
 
 // recoverRefused calls recover for a loaded log in a running store, and removes the entry of its
 // partition. If that fails, it abandons the log.
-func (c *Catalog) recoverRefused(m datadir.Member, l *log.Log, recover func() error) error {
+func (c *Catalog) recoverRefused(m datadir.StoredPartition, l *log.Log, recover func() error) error {
 	c.found.Refused.Touch(m)
 	err := c.found.Refused.Write(c.fs, c.dir)
 	if err == nil {
@@ -85,13 +85,13 @@ func (c *Catalog) recoverRefused(m datadir.Member, l *log.Log, recover func() er
 }
 
 // forgetRefused durably removes the entry of a partition.
-func (c *Catalog) forgetRefused(m datadir.Member) error {
+func (c *Catalog) forgetRefused(m datadir.StoredPartition) error {
 	c.found.Refused.ForgetPartition(m)
 	return c.found.Refused.Write(c.fs, c.dir)
 }
 
 // keep durably records a partition that a running store could not open again.
-func (ld loader) keep(m datadir.Member) error {
+func (ld loader) keep(m datadir.StoredPartition) error {
 	d := ld.dir()
 	d.Refused.Put(m, d.Stop(m))
 	return d.Refused.Write(ld.c.fs, ld.c.dir)

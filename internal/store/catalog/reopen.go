@@ -61,7 +61,7 @@ func (c *Catalog) reopenLocked(ctx context.Context, tp topic.Partition) error {
 		_ = own(p.log).Abandon()
 		final, visible = p.log.Metrics(), p.log.Frontiers().HighWatermark
 	}
-	m, ld := c.manifest.Member(tp), loader{c: c, recovery: recovery}
+	m, ld := c.manifest.StoredPartition(tp), loader{c: c, recovery: recovery}
 	l, err := ld.reload(ctx, m, visible)
 	around, err := ld.readAround(m, err)
 	checked := ld.uploaded().check(&partition{Partition: tp, log: l, err: err, around: around})

@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -110,14 +111,14 @@ func (r *reserve) withReserve() vfs.FS {
 // withoutReserve returns the file system for one operation that may not use the reserve. If it finds no
 // space, the logs give back what they have allocated in advance.
 func (r *reserve) withoutReserve() vfs.FS {
-	relief := own(nil).Relief(r.logs)
+	relief := hook.Relief(r.logs)
 	return &vfs.Retry{FS: r.fs, Writes: true, Relieve: func(err error) bool { return vfs.IsFull(err) && relief() }}
 }
 
 // GiveUp implements log.Keeper. It gives up what the logs have allocated in advance, then half of the
 // reserve, and then the rest.
 func (r *reserve) GiveUp() bool {
-	if own(nil).GiveBack(r.logs) {
+	if hook.GiveBack(r.logs) {
 		return true
 	}
 	r.mu.Lock()
@@ -129,7 +130,7 @@ func (r *reserve) GiveUp() bool {
 // GiveHalf gives up at most half. It is for the journal, whose checkpoints may take more space
 // than they free.
 func (r *reserve) GiveHalf() bool {
-	if own(nil).GiveBack(r.logs) {
+	if hook.GiveBack(r.logs) {
 		return true
 	}
 	r.mu.Lock()
@@ -193,7 +194,7 @@ func (r *reserve) Regain() {
 func (r *reserve) roomForMore() error {
 	free, _ := vfs.Space(r.fs, r.dir)
 	if r.room.IsShort() || (free >= 0 && free < segment.SpareBytes) { // Opening a log is not repeated.
-		own(nil).GiveBack(r.logs)
+		hook.GiveBack(r.logs)
 	}
 	if r.room.IsShort() {
 		r.Regain()
@@ -285,7 +286,7 @@ func (r *reserve) park() error {
 	if r == nil {
 		return nil
 	}
-	own(nil).GiveBack(r.logs)
+	hook.GiveBack(r.logs)
 	r.Regain()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -339,11 +340,11 @@ func ignoreMissing(err error) error {
 // and the reserve is allocated again.
 func (c *Catalog) regainRoom() {
 	if j := c.journal(); j != nil && j.IsOutOfSpace() {
-		own(nil).GiveBack(c.workers)
+		hook.GiveBack(c.workers)
 		j.TryFlush()
 	}
 	if c.workers.Room().IsShort() {
-		own(nil).GiveBack(c.workers)
+		hook.GiveBack(c.workers)
 		c.reserve.Regain()
 		c.deferred.catchUp(func(*log.Log) bool { return true })
 	}
@@ -353,4 +354,4 @@ func (c *Catalog) regainRoom() {
 func (m *Member) LacksSpace() bool { return m.c.workers.Room().IsShort() }
 
 // GiveBackSpace frees the space that the logs have allocated in advance.
-func (m *Member) GiveBackSpace() { own(nil).GiveBack(m.c.workers) }
+func (m *Member) GiveBackSpace() { hook.GiveBack(m.c.workers) }

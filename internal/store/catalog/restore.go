@@ -89,7 +89,7 @@ func (r *Restoration) finish(ctx context.Context, dir string) error {
 	d.UseManifest(r.manifest())
 	epochs := leaderepoch.Table{}
 	for _, p := range r.Partitions {
-		listed := p.Start > 0 || p.LocalStart > p.Start || d.Manifest.Member(p.Partition).Topic.Tiered
+		listed := p.Start > 0 || p.LocalStart > p.Start || d.Manifest.StoredPartition(p.Partition).Topic.Tiered
 		d.Checkpoints.Add(p.Partition, log.Points{RecoveryPoint: p.End, HighWatermark: p.End, LogStart: p.Start, Listed: listed})
 		epochs[d.Manifest.EpochKey(p.Partition)] = leaderepoch.Entry{Epoch: p.Epoch, Need: leaderepoch.NeedRestored}
 	}
@@ -114,7 +114,7 @@ func (r *Restoration) finish(ctx context.Context, dir string) error {
 // closeCleanly opens a partition as after a crash, and closes it. That builds the indexes of its
 // last segment, and the producer snapshot at its end.
 func (r *Restoration) closeCleanly(ctx context.Context, d *datadir.Dir, p Bounds) error {
-	m, dir := d.Manifest.Member(p.Partition), filepath.Join(d.Path, p.Partition.String())
+	m, dir := d.Manifest.StoredPartition(p.Partition), filepath.Join(d.Path, p.Partition.String())
 	if id := m.Topic.ID; id != (checkpoint.TopicID{}) {
 		metadata := checkpoint.AppendPartitionMetadata(nil, checkpoint.PartitionMetadata{TopicID: id})
 		if err := vfs.WriteTemp(r.FS, filepath.Join(dir, checkpoint.PartitionMetadataFile), metadata); err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -27,7 +28,7 @@ func logsOf(list []*partition) []*log.Log {
 // an error or nil for each. If ctx ends first, the deletions may continue in the background.
 func (c *Catalog) DeleteRecords(ctx context.Context, logs []*log.Log, offsets []int64) []error {
 	var errs []error
-	run := func() error { errs = own(nil).DeleteAll(ctx, logs, offsets, c.o.each); return nil }
+	run := func() error { errs = hook.DeleteAll(ctx, logs, offsets, c.o.each); return nil }
 	if c.o.Manual {
 		_ = run()
 	} else if done, err := wait.Run(ctx, run); !done {
@@ -46,9 +47,9 @@ func (m *maintenance) retain() {
 	list := c.serving()
 	sortPartitions(list)
 	if c.member.follows() {
-		c.reportRetention(list, own(nil).SweepAll(c.background, logsOf(list), false, c.o.each))
+		c.reportRetention(list, hook.SweepAll(c.background, logsOf(list), false, c.o.each))
 	} else {
-		c.reportRetention(list, own(nil).RetainAll(c.background, logsOf(list), c.o.each))
+		c.reportRetention(list, hook.RetainAll(c.background, logsOf(list), c.o.each))
 	}
 	// TryLock, because Close waits for this task with changeMu held.
 	if !c.changeMu.TryLock() {
@@ -67,7 +68,7 @@ func (c *Catalog) sweepApplied(ctx context.Context) {
 		m.applier.starts.sweepMu.Lock()
 		defer m.applier.starts.sweepMu.Unlock()
 		list := m.applier.starts.take()
-		c.reportRetention(list, own(nil).SweepAll(ctx, logsOf(list), false, c.o.each))
+		c.reportRetention(list, hook.SweepAll(ctx, logsOf(list), false, c.o.each))
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/partition/cleaner"
 	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/store/kraft"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
@@ -136,9 +137,9 @@ func (s *startup) prepareWriting() (err error) {
 		c.workers = log.ManualWorkers()
 	} else {
 		c.workers = log.NewWorkers(workers)
-		own(nil).Throttle(c.workers, c.o.CheckpointBytes, backlogLimit())
+		hook.Throttle(c.workers, c.o.CheckpointBytes, backlogLimit())
 	}
-	own(nil).OnRemoval(c.workers, c.eraser.request)
+	hook.OnRemoval(c.workers, c.eraser.request)
 	c.deferred = &deferredSyncs{store: c, room: c.workers.Room(), background: c.background}
 	c.reserve = newReserve(&c.o, c.workers)
 	c.workers.Room().Keep(c.reserve)

@@ -24,7 +24,7 @@ type survey struct {
 	loaded   bool              // recovery reads from memory, not from files
 	manifest *datadir.Manifest // as it should be
 	changed  bool              // the file has something else
-	members  []datadir.Member
+	members  []datadir.StoredPartition
 	future   []topic.Partition // to which Kafka is moving replicas; it continues after a restart
 	recovery *wal.Recovery     // nil after a clean stop
 	// restarted is set if the machine may have stopped while the store was open. Then standard is
@@ -195,7 +195,7 @@ func (s *startup) refuseBehind(d *datadir.Dir) {
 // may be partitions, cleanly closed or not.
 func (s *startup) reportLeftOut(dirs []datadir.PartitionDir) {
 	for _, d := range dirs {
-		known := func(m datadir.Member) bool { return m.Partition == d.Partition }
+		known := func(m datadir.StoredPartition) bool { return m.Partition == d.Partition }
 		if d.Err == nil || slices.ContainsFunc(s.members, known) {
 			continue
 		}
@@ -244,7 +244,7 @@ func (s *startup) loadAll() error {
 
 // load loads one log. It returns an error only if the whole directory cannot be opened; an
 // error of the partition is in the result.
-func (s *startup) load(m datadir.Member) (*partition, error) {
+func (s *startup) load(m datadir.StoredPartition) (*partition, error) {
 	c := s.c
 	p := &partition{Partition: m.Partition, err: m.Err, missing: m.Missing}
 	if m.Err != nil {

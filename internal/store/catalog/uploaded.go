@@ -55,7 +55,7 @@ func (u uploaded) check(p *partition) *partition {
 		c := u.c
 		t := c.entry(p.Topic)
 		next.log = nil
-		next.around, next.err = u.readAround(datadir.Member{Partition: p.Partition, Topic: t}, repairable(c.dir, err))
+		next.around, next.err = u.readAround(datadir.StoredPartition{Partition: p.Partition, Topic: t}, repairable(c.dir, err))
 	}
 	if next.around == nil {
 		return &next

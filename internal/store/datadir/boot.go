@@ -36,7 +36,7 @@ func BootLevel(text []byte) log.Durability {
 
 // LostPower reports whether a partition is known to have had os durability when its machine stopped. Any part of
 // what it had not synced may then be missing.
-func (d *Dir) LostPower(m Member) bool {
+func (d *Dir) LostPower(m StoredPartition) bool {
 	if d.Stop(m).Clean {
 		return false
 	}

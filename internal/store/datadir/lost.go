@@ -44,7 +44,7 @@ func (t *Topic) Durability(standard log.Durability) log.Durability {
 }
 
 // EpochKey returns the name of a partition in the table of leader epochs.
-func (m Member) EpochKey() leaderepoch.Key {
+func (m StoredPartition) EpochKey() leaderepoch.Key {
 	return leaderepoch.Key{Partition: m.Partition, ID: m.Topic.ID}
 }
 

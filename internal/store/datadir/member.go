@@ -68,14 +68,14 @@ func parseCluster(text string) (id [16]byte, err error) {
 
 // resolveCommitted is Resolve for a member. It has the partitions of its manifest and no others,
 // because only an entry creates or deletes one.
-func (m *Manifest) resolveCommitted(dirs []PartitionDir) (members []Member) {
+func (m *Manifest) resolveCommitted(dirs []PartitionDir) (members []StoredPartition) {
 	found := make(map[topic.Partition]*PartitionDir, len(dirs))
 	for i := range dirs {
 		found[dirs[i].Partition] = &dirs[i]
 	}
 	for _, t := range m.Topics {
 		for i := range t.Partitions {
-			p := Member{Partition: topic.Partition{Topic: t.Name, Index: i}, Topic: t}
+			p := StoredPartition{Partition: topic.Partition{Topic: t.Name, Index: i}, Topic: t}
 			switch d := found[p.Partition]; {
 			case d == nil:
 				p.Err = fmt.Errorf("%w: %s", ErrPartitionMissing, p.Partition)

@@ -126,7 +126,7 @@ func (r *Refusals) find(k leaderepoch.Key) (s Stop, found bool) {
 }
 
 // Put sets the Stop of a partition. Like the next two methods, it writes nothing.
-func (r *Refusals) Put(m Member, s Stop) {
+func (r *Refusals) Put(m StoredPartition, s Stop) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.stops[m.EpochKey()] = s
@@ -134,7 +134,7 @@ func (r *Refusals) Put(m Member, s Stop) {
 
 // Touch prepares for changes to the files of a partition, after which they are no longer as a clean
 // stop left them. The log must still reach the offset at which it was closed.
-func (r *Refusals) Touch(m Member) {
+func (r *Refusals) Touch(m StoredPartition) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if s := r.stops[m.EpochKey()]; s.Clean {
@@ -151,7 +151,7 @@ func (r *Refusals) Forget(done func(leaderepoch.Key, Stop) bool) {
 }
 
 // ForgetPartition removes the entry of one partition.
-func (r *Refusals) ForgetPartition(m Member) {
+func (r *Refusals) ForgetPartition(m StoredPartition) {
 	r.Forget(func(k leaderepoch.Key, _ Stop) bool { return k == m.EpochKey() })
 }
 

@@ -13,8 +13,8 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// Member is a partition of the store, before it is opened.
-type Member struct {
+// StoredPartition is a partition of the store, before it is opened.
+type StoredPartition struct {
 	Partition topic.Partition
 	Topic     Topic
 	Err       error // why it cannot be opened, or nil
@@ -24,7 +24,7 @@ type Member struct {
 }
 
 // SetEmpty records that the directory has no file of a log, so that loading need not look for any.
-func (m *Member) SetEmpty() { m.entries = &[]fs.DirEntry{} }
+func (m *StoredPartition) SetEmpty() { m.entries = &[]fs.DirEntry{} }
 
 // Contradicts reports whether a directory cannot belong to the topic with this id. Without an
 // id it can belong to any topic. Ids that differ in a single bit are taken for the same: no
@@ -40,7 +40,7 @@ func (d *PartitionDir) BelongsElsewhere(id checkpoint.TopicID) error {
 }
 
 // Resolve decides which topics and partitions exist, from the manifest and the directories. It
-// does no I/O. Members are in order. own is Dir.Own.
+// does no I/O. The partitions are in order. own is Dir.Own.
 //
 //   - A directory of a topic that is being deleted does not count.
 //   - A directory without segments that is not in the manifest was left by an unfinished
@@ -57,7 +57,7 @@ func (d *PartitionDir) BelongsElsewhere(id checkpoint.TopicID) error {
 //     others may be in other directories.
 //   - A topic that was created here must have all its partitions. Of one that Kafka created,
 //     those that are missing were never here, or were moved away.
-func Resolve(m *Manifest, dirs []PartitionDir, own bool) (*Manifest, []Member) {
+func Resolve(m *Manifest, dirs []PartitionDir, own bool) (*Manifest, []StoredPartition) {
 	if m.IsMember() {
 		return m, m.resolveCommitted(dirs)
 	}
@@ -68,7 +68,7 @@ func Resolve(m *Manifest, dirs []PartitionDir, own bool) (*Manifest, []Member) {
 		}
 	}
 	next := &Manifest{InUse: m.InUse, Deletions: m.Deletions, IDs: m.IDs, Properties: m.Properties}
-	var members []Member
+	var members []StoredPartition
 	enter := func(t Topic, found []PartitionDir) {
 		slices.SortFunc(found, func(a, b PartitionDir) int { return a.Partition.Compare(b.Partition) })
 		t, of := resolveTopic(t, found)
@@ -92,7 +92,7 @@ func Resolve(m *Manifest, dirs []PartitionDir, own bool) (*Manifest, []Member) {
 		enter(Topic{Name: name, ID: CommonID(found), Foreign: true}, found)
 	}
 	slices.SortFunc(next.Topics, func(a, b Topic) int { return strings.Compare(a.Name, b.Name) })
-	slices.SortFunc(members, func(a, b Member) int { return a.Partition.Compare(b.Partition) })
+	slices.SortFunc(members, func(a, b StoredPartition) int { return a.Partition.Compare(b.Partition) })
 	for i := range members {
 		t, _ := next.Find(members[i].Partition.Topic)
 		members[i].Topic = next.Topics[t]
@@ -101,14 +101,14 @@ func Resolve(m *Manifest, dirs []PartitionDir, own bool) (*Manifest, []Member) {
 }
 
 // resolveTopic decides on one topic.
-func resolveTopic(t Topic, found []PartitionDir) (Topic, []Member) {
-	var of []Member
+func resolveTopic(t Topic, found []PartitionDir) (Topic, []StoredPartition) {
+	var of []StoredPartition
 	known := t.Partitions
 	next := int32(0) // first index that was not checked yet
 	missing := func(until int32) {
 		for ; !t.Foreign && next < min(until, known); next++ {
 			p := topic.Partition{Topic: t.Name, Index: next}
-			of = append(of, Member{Partition: p, Missing: true, Err: fmt.Errorf("%w: %s; put it back, or %s", ErrPartitionMissing, p, without(&t))})
+			of = append(of, StoredPartition{Partition: p, Missing: true, Err: fmt.Errorf("%w: %s; put it back, or %s", ErrPartitionMissing, p, without(&t))})
 		}
 	}
 	for _, d := range found {
@@ -117,7 +117,7 @@ func resolveTopic(t Topic, found []PartitionDir) (Topic, []Member) {
 			continue
 		}
 		missing(index)
-		mine := Member{Partition: d.Partition, entries: d.entries}
+		mine := StoredPartition{Partition: d.Partition, entries: d.entries}
 		switch {
 		case d.Err != nil:
 			mine.Err = Unusable(d.Partition, d.Err)

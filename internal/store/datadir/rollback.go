@@ -23,7 +23,7 @@ func strayName(tp topic.Partition, unique string) string {
 }
 
 // ReplacedName returns the name of a partition's directory while only the rollback point needs it.
-func ReplacedName(m Member) string {
+func ReplacedName(m StoredPartition) string {
 	return strayName(m.Partition, fmt.Sprintf("replaced%x", m.Key().Topic))
 }
 
@@ -67,7 +67,7 @@ func (d *Dir) RollBack(ctx context.Context, point *Dir) error {
 func (d *Dir) listReplaced(point *Dir) (list []topic.Partition, err error) {
 	for _, t := range point.Manifest.Topics {
 		for i := range t.Partitions {
-			m := Member{Partition: topic.Partition{Topic: t.Name, Index: i}, Topic: t}
+			m := StoredPartition{Partition: topic.Partition{Topic: t.Name, Index: i}, Topic: t}
 			has, err := HasReplaced(d.FS, d.Path, m)
 			if err != nil {
 				return nil, err
@@ -130,7 +130,7 @@ func (d *Dir) restorePartitions(point *Dir, replaced []topic.Partition) error {
 		return err
 	}
 	for _, tp := range replaced {
-		from := filepath.Join(d.Path, ReplacedName(point.Manifest.Member(tp)))
+		from := filepath.Join(d.Path, ReplacedName(point.Manifest.StoredPartition(tp)))
 		if err := d.FS.Rename(from, filepath.Join(d.Path, tp.String())); err != nil {
 			return err
 		}
@@ -153,7 +153,7 @@ func (d *Dir) keepCopied(tp topic.Partition) error {
 }
 
 // HasReplaced reports whether a directory has the ReplacedName of a partition.
-func HasReplaced(fsys vfs.FS, dir string, m Member) (bool, error) {
+func HasReplaced(fsys vfs.FS, dir string, m StoredPartition) (bool, error) {
 	_, err := fsys.Stat(filepath.Join(dir, ReplacedName(m)))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil

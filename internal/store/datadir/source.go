@@ -17,7 +17,7 @@ import (
 )
 
 // Source describes the files of a partition, for opening, verifying or repairing it.
-func (d *Dir) Source(m Member) logscan.Source {
+func (d *Dir) Source(m StoredPartition) logscan.Source {
 	s := d.sourceAt(m, filepath.Join(d.Path, m.Partition.String()))
 	_, _ = s.AddOwnPoints() // Loading the log reads the same file, and reports its error.
 	return s
@@ -25,7 +25,7 @@ func (d *Dir) Source(m Member) logscan.Source {
 
 // Incoming is Source for the copy of a partition in IncomingDir, with its points and its first dirty
 // offset.
-func (d Dir) Incoming(m Member, points storage.Points, cleaned int64) logscan.Source {
+func (d Dir) Incoming(m StoredPartition, points storage.Points, cleaned int64) logscan.Source {
 	b := &Checkpoints{Points: map[topic.Partition]log.Points{m.Partition: points}, kafka: d.Checkpoints.kafka}
 	if d.Checkpoints, d.Refused = b, nil; cleaned > 0 {
 		b.cleaned = map[topic.Partition]int64{m.Partition: cleaned}
@@ -33,7 +33,7 @@ func (d Dir) Incoming(m Member, points storage.Points, cleaned int64) logscan.So
 	return d.sourceAt(m, filepath.Join(d.Path, IncomingDir))
 }
 
-func (d *Dir) sourceAt(m Member, dir string) logscan.Source {
+func (d *Dir) sourceAt(m StoredPartition, dir string) logscan.Source {
 	key, stop := m.Key(), d.Stop(m)
 	s := logscan.Source{FS: d.FS, Dir: dir, Partition: m.Partition, TopicID: key.Topic,
 		Clean: stop.Clean, Points: d.Checkpoints.Get(m.Partition)}
@@ -76,7 +76,7 @@ func (d *Dir) sourceAt(m Member, dir string) logscan.Source {
 
 // gaps returns which offsets of a partition may have no batch, from who wrote it and who may have
 // compacted or uploaded its segments.
-func (d *Dir) gaps(m Member, stop Stop, s *logscan.Source) (g logscan.Gaps) {
+func (d *Dir) gaps(m StoredPartition, stop Stop, s *logscan.Source) (g logscan.Gaps) {
 	t, points := &m.Topic, s.Points
 	g.CompactedTo, g.Compacted = d.Checkpoints.compactedTo(m.Partition)
 	if stop.Compacted && !m.Partition.Internal() {
@@ -104,24 +104,24 @@ func (d *Dir) gaps(m Member, stop Stop, s *logscan.Source) (g logscan.Gaps) {
 }
 
 // Lacks returns the error for a partition whose records the rescue file has lost, or nil.
-func (d *Dir) Lacks(m Member) error {
+func (d *Dir) Lacks(m StoredPartition) error {
 	if err := d.Recovery.Lacks(m.Key(), d.Checkpoints.Get(m.Partition).RecoveryPoint); err != nil {
 		return fmt.Errorf("%w: %w", storage.ErrCorrupt, err)
 	}
 	return nil
 }
 
-// Member returns a partition with what the manifest has of its topic. Without an entry that is a
+// StoredPartition returns a partition with what the manifest has of its topic. Without an entry that is a
 // topic of Kafka.
-func (m *Manifest) Member(tp topic.Partition) Member {
+func (m *Manifest) StoredPartition(tp topic.Partition) StoredPartition {
 	if i, found := m.Find(tp.Topic); found {
-		return Member{Partition: tp, Topic: m.Topics[i]}
+		return StoredPartition{Partition: tp, Topic: m.Topics[i]}
 	}
-	return Member{Partition: tp, Topic: Topic{Name: tp.Topic, Foreign: true}}
+	return StoredPartition{Partition: tp, Topic: Topic{Name: tp.Topic, Foreign: true}}
 }
 
 // Key returns the name of the partition in the journal and the mapped file.
-func (m *Member) Key() wal.Key {
+func (m *StoredPartition) Key() wal.Key {
 	return wal.Key{Topic: WALTopicID(m.Partition.Topic, m.Topic.ID), Partition: m.Partition.Index}
 }
 

@@ -14,7 +14,7 @@ import (
 // first leader epoch moves up with its start, at the next checkpoint. Call List first.
 //
 // It does nothing where Kafka may have run, because Kafka can drop the epochs of records that it keeps.
-func (d *Dir) RecoverStarts(members []Member) error {
+func (d *Dir) RecoverStarts(members []StoredPartition) error {
 	if !d.Own || d.Flaws.Of(checkpoint.LogStartFile) == nil {
 		return nil
 	}
@@ -36,7 +36,7 @@ func (d *Dir) RecoverStarts(members []Member) error {
 }
 
 // startInsideLog returns the start of the first leader epoch if earlier batches have an epoch too, and otherwise 0.
-func (d *Dir) startInsideLog(m Member) (int64, error) {
+func (d *Dir) startInsideLog(m StoredPartition) (int64, error) {
 	s := logscan.Source{FS: d.FS, Dir: filepath.Join(d.Path, m.Partition.String())}
 	epochs, err := s.ReadEpochs()
 	if err != nil || len(epochs.Entries) == 0 {

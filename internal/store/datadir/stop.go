@@ -34,7 +34,7 @@ type Stop struct {
 }
 
 // Stop returns how a partition was left. Call ReadRecovery first, unless the directory is clean.
-func (d *Dir) Stop(m Member) Stop {
+func (d *Dir) Stop(m StoredPartition) Stop {
 	if s, refused := d.RefusedStop(m); refused {
 		return s
 	}
@@ -70,7 +70,7 @@ func (d *Dir) Stop(m Member) Stop {
 
 // RefusedStop returns the Stop that RefusedFile has of a partition, if it still applies. A program that
 // does not know the file may have appended to the partition since.
-func (d *Dir) RefusedStop(m Member) (s Stop, refused bool) {
+func (d *Dir) RefusedStop(m StoredPartition) (s Stop, refused bool) {
 	s, refused = d.Refused.find(m.EpochKey())
 	point := d.Checkpoints.Get(m.Partition).RecoveryPoint
 	if d.NoPoints && s.Point > point {

@@ -55,7 +55,7 @@ type childOptions struct {
 	MemoryBytes, JournalBytes, TailBytes int64
 	CheckpointBytes, BacklogBytesMax     int64
 	OpenSegmentsMax                      int
-	ShareBytes                           int64        // for journal.ForceShareBytes, in a child only
+	PortionBytes                         int64        // for journal.ForcePortionBytes, in a child only
 	Overlap                              bool         // for overlap.Force, in a child only
 	CutBytes                             int64        // for journal.ForceCutBytes, in a child only
 	Wrapping                             rig.Wrapping // of the file system
@@ -73,7 +73,7 @@ func drawOptions(random *rand.Rand) childOptions {
 	}
 	o.MemoryBytes, o.JournalBytes, o.TailBytes = pick(littleMemory, 0), pick(64<<10, 256<<10, 1<<20, 0), pick(256<<10, 1<<20, 0)
 	seed := random.Uint64()
-	o.ShareBytes, o.Overlap = rig.ShareBytes(seed), rig.Overlaps(seed)
+	o.PortionBytes, o.Overlap = rig.PortionBytes(seed), rig.Overlaps(seed)
 	o.CutBytes = rig.CutBytes(seed)
 	return o
 }
@@ -214,7 +214,7 @@ func (c *child) run(ctx context.Context) error {
 	fmt.Println(saysAppending)
 	go c.count() // ends with the process
 	if c.Options.Bulk {
-		go reportShares(c.store, c.Moment == afterShares)
+		go reportPortions(c.store, c.Moment == afterPortions)
 	}
 	return c.work(ctx)
 }
@@ -341,7 +341,7 @@ func (c *child) deleteAll(ctx context.Context, at int) error {
 
 // force applies the options that hold for the whole process of a child.
 func (o childOptions) force() {
-	journal.ForceShareBytes(o.ShareBytes)
+	journal.ForcePortionBytes(o.PortionBytes)
 	journal.ForceCutBytes(o.CutBytes)
 	overlap.Force(o.Overlap)
 	if o.CutBytes > 0 {

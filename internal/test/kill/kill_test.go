@@ -32,7 +32,7 @@ const killsOfALife = 10
 const lifeKinds = 3
 
 func TestMain(m *testing.M) {
-	rig.ShareFlag(flag.CommandLine)
+	rig.PortionFlag(flag.CommandLine)
 	rig.OverlapFlag(flag.CommandLine)
 	if what := os.Getenv(childEnv); what != "" {
 		os.Exit(runChild(what))

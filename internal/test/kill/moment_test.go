@@ -38,7 +38,7 @@ const (
 	// published at level fsync, and one was stored at level os without an answer. In a pipeline a
 	// transaction was committed, one aborted, and a third has records and stays ongoing.
 	afterHang
-	afterShares // a share was written once; only with childOptions.Bulk
+	afterPortions // a portion was written once; only with childOptions.Bulk
 )
 
 // drawMoments returns the moments of a life. The child after a hang finishes its opening, which
@@ -83,8 +83,8 @@ func (m moment) options(random *rand.Rand) childOptions {
 		o.Direct, o.JournalBytes = false, 64<<10
 	case afterWaits:
 		o.Direct, o.MemoryBytes, o.JournalBytes = false, littleMemory, max(o.JournalBytes, 1<<20)
-	case afterShares: // from the default size on, unless the flag decides
-		o.Direct, o.MemoryBytes, o.JournalBytes, o.ShareBytes = false, 0, 0, rig.ShareBytes(0)
+	case afterPortions: // from the default size on, unless the flag decides
+		o.Direct, o.MemoryBytes, o.JournalBytes, o.PortionBytes = false, 0, 0, rig.PortionBytes(0)
 	case afterHang: // no append may wait for memory or a checkpoint
 		o.Direct, o.MemoryBytes, o.JournalBytes, o.BacklogBytesMax = false, 0, 0, 0
 	}

@@ -59,7 +59,7 @@ func runPipeline(ctx context.Context, encoded []byte) error {
 	fmt.Println(saysHolds)
 	fmt.Println(saysAppending)
 	if o.Options.Bulk {
-		go reportShares(store, o.Moment == afterShares)
+		go reportPortions(store, o.Moment == afterPortions)
 	}
 	return workUntilClosed(ctx, run, o.CloseAfter, o.Options.Bulk)
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/oncelog/oncelog/internal/test/plant"
 )
 
-// TestPowerLoss_SeededBug checks that power losses reveal a share that is not synced. No kill can.
+// TestPowerLoss_SeededBug checks that power losses reveal a portion that is not synced. No kill can.
 func TestPowerLoss_SeededBug(t *testing.T) {
 	plant.Require()
 	ctx := needPower(t)
@@ -21,7 +21,7 @@ func TestPowerLoss_SeededBug(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			losses := 0
 			for range plantedLives {
-				l, err := cutAppends(ctx, t.TempDir(), kind, rand.Uint64N(1<<32), string(plant.ShareUnsynced))
+				l, err := cutAppends(ctx, t.TempDir(), kind, rand.Uint64N(1<<32), string(plant.PortionUnsynced))
 				if err != nil && !errors.Is(err, oncelog.ErrCorrupt) {
 					t.Fatalf("want a damaged log, got %v", err)
 				}

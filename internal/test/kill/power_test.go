@@ -25,7 +25,7 @@ type powerSupply interface {
 // power is the part of a life that concerns power losses. Without a supply the life has only kills.
 type power struct {
 	supply      powerSupply
-	writtenOnce int64           // bytes of shares, by the output of the children
+	writtenOnce int64           // bytes of portions, by the output of the children
 	interrupted map[string]bool // the copies of interrupted appends that were seen
 }
 
@@ -34,7 +34,7 @@ func (p *power) drawMoments(random *rand.Rand) []moment {
 	if p.supply == nil {
 		return drawMoments(random)
 	}
-	all := []moment{whileAppending, whileAppending, whileOpening, whileClosing, afterTurns, afterShares, afterShares, afterShares, afterShares}
+	all := []moment{whileAppending, whileAppending, whileOpening, whileClosing, afterTurns, afterPortions, afterPortions, afterPortions, afterPortions}
 	random.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	return append(all, whileDirect)
 }
@@ -101,7 +101,7 @@ const (
 	bulkSegmentBytes = 4 << 20
 )
 
-// addBulk adds writers whose bursts make large shares.
+// addBulk adds writers whose bursts make large portions.
 func (s *workload) addBulk() {
 	s.segmentBytes = bulkSegmentBytes
 	for at, p := range places {
@@ -111,7 +111,7 @@ func (s *workload) addBulk() {
 	}
 }
 
-// appendBulk appends bursts that make large shares to a topic of its own. It returns only on error.
+// appendBulk appends bursts that make large portions to a topic of its own. It returns only on error.
 func appendBulk(ctx context.Context, store *oncelog.Store) error {
 	tp := oncelog.TopicPartition{Topic: "bulk"}
 	err := store.CreateTopic(ctx, tp.Topic, oncelog.TopicConfig{
@@ -130,9 +130,9 @@ func appendBulk(ctx context.Context, store *oncelog.Store) error {
 	return err
 }
 
-// reportShares prints repeatedly how many bytes were written once. With goal it prints once that there
+// reportPortions prints repeatedly how many bytes were written once. With goal it prints once that there
 // are some. It ends with the process.
-func reportShares(store *oncelog.Store, goal bool) {
+func reportPortions(store *oncelog.Store, goal bool) {
 	for {
 		time.Sleep(10 * time.Millisecond)
 		once := store.Metrics().WrittenOnceBytes

@@ -64,7 +64,7 @@ type disk struct {
 
 func newDisk(seed uint64) *disk {
 	mem := vfs.NewMem()
-	mem.SetDirect(rig.ShareBytes(seed))
+	mem.SetDirect(rig.PortionBytes(seed))
 	mem.SetSlow(rig.Overlaps(seed))
 	mem.SetCut(rig.CutBytes(seed))
 	d := &disk{}

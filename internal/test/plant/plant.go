@@ -251,18 +251,18 @@ const (
 	BehindNotRewritten Bug = "backlog synced and not written again"
 )
 
-// Bugs in writing a large share of a journal run directly into its segment.
+// Bugs in writing a large portion of a journal run directly into its segment.
 const (
-	// ShareUnsynced: the journal refers to a share before its segment is synced.
-	ShareUnsynced Bug = "share referred to before its segment is synced"
-	// ShareNameUnsynced: the journal refers to a share in a segment whose name is not durable.
-	ShareNameUnsynced Bug = "share referred to before its directory is synced"
-	// ShareFailureIgnored: the journal refers to a share whose write or sync has failed.
-	ShareFailureIgnored Bug = "failed share referred to"
+	// PortionUnsynced: the journal refers to a portion before its segment is synced.
+	PortionUnsynced Bug = "portion referred to before its segment is synced"
+	// PortionNameUnsynced: the journal refers to a portion in a segment whose name is not durable.
+	PortionNameUnsynced Bug = "portion referred to before its directory is synced"
+	// PortionFailureIgnored: the journal refers to a portion whose write or sync has failed.
+	PortionFailureIgnored Bug = "failed portion referred to"
 )
 
-// Shares has those bugs.
-var Shares = []Bug{ShareUnsynced, ShareNameUnsynced, ShareFailureIgnored}
+// Portions has those bugs.
+var Portions = []Bug{PortionUnsynced, PortionNameUnsynced, PortionFailureIgnored}
 
 // All has the bugs that show without a coordinator.
 var All = []Bug{

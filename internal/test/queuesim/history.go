@@ -180,7 +180,7 @@ func (h *history) setUp() {
 		h.workers = append(h.workers, &worker{id: fmt.Sprint("w", i), twoPhase: h.chance(0.35)})
 	}
 	mem := vfs.NewMem()
-	mem.SetDirect(rig.ShareBytes(h.seed))
+	mem.SetDirect(rig.PortionBytes(h.seed))
 	mem.SetSlow(rig.Overlaps(h.seed))
 	mem.SetCut(rig.CutBytes(h.seed))
 	h.newDisk(mem)

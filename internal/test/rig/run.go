@@ -135,5 +135,5 @@ func (r *Runner[C]) Test(t *testing.T, fixed, random int64) {
 		v = again
 	}
 	t.Fatalf("%[1]s\nreplay with: go test -tags invariants ./internal/test/%[2]s -run TestHistories -%[2]s.seed=%[3]d%[5]s\nlast of what happened:\n%[4]s\n%[1]s",
-		v.What, r.name, v.Seed, strings.Join(v.Trace[max(len(v.Trace)-60, 0):], "\n"), shareArgument()+overlapArgument())
+		v.What, r.name, v.Seed, strings.Join(v.Trace[max(len(v.Trace)-60, 0):], "\n"), portionArgument()+overlapArgument())
 }

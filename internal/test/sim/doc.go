@@ -13,7 +13,7 @@
 // is logs without a store, whose points either they or the test keep. A smaller test runs the whole
 // Store with its goroutines, which no seed can reproduce.
 //
-// In two of five histories even a tiny share of a journal run is written once, into its segment, and
+// In two of five histories even a tiny portion of a journal run is written once, into its segment, and
 // the file system has direct I/O. The flag -share.bytes=1 does that in all histories. In two
 // of seven, several runs are written before the first of them is synced, and -overlap does that in all.
 //

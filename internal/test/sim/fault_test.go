@@ -78,7 +78,7 @@ func runScript(t *testing.T, f fault, life int, system string, n int) (at int, c
 	h := newHistory(uint64(n), true)
 	h.use(setup{
 		bare: bare, alone: system == "alone", direct: bare, replicated: bare, memory: 1 << 20, journal: wal.JournalBytesMin, tail: 256 << 10,
-		shareBytes: rig.ShareBytes(0), // the same for every n
+		shareBytes: rig.PortionBytes(0), // the same for every n
 		overlaps:   rig.Overlaps(0),
 		cutBytes:   rig.CutBytes(16),
 	})

@@ -123,7 +123,7 @@ func newHistory(seed uint64, keep bool) *history {
 		s.alone = true
 		s.replicated = seed%4 == 1
 	}
-	s.shareBytes, s.overlaps = rig.ShareBytes(seed), rig.Overlaps(seed)
+	s.shareBytes, s.overlaps = rig.PortionBytes(seed), rig.Overlaps(seed)
 	s.cutBytes = rig.CutBytes(seed)
 	if seed%bulkOneIn == bulkOneIn-1 && !s.compacting {
 		s.useBulk()

@@ -16,36 +16,36 @@ const plantedHistories = 60_000
 // plantedSetups selects the setups in which a bug can show, for bugs that need particular ones.
 // Histories with other setups are skipped.
 var plantedSetups = map[plant.Bug]func(s *setup) bool{
-	plant.TicketIgnored:       (*setup).journaled,
-	plant.TornRun:             (*setup).journaled,
-	plant.HalfReused:          (*setup).journaled,
-	plant.HeaderLazy:          (*setup).journaled,
-	plant.PointAhead:          (*setup).journaled,
-	plant.RunNotRewritten:     (*setup).journaled,
-	plant.WatermarkEarly:      func(s *setup) bool { return !s.replicated },
-	plant.NoFlush:             (*setup).journaled,
-	plant.TruncationEarly:     func(s *setup) bool { return s.journaled() && s.replicated },
-	plant.LargeUnsynced:       (*setup).journaled,
-	plant.AboveJournal:        (*setup).journaled,
-	plant.QueueDropped:        (*setup).journaled,
-	plant.ForeignOverwritten:  (*setup).journaled,
-	plant.RoomIgnored:         (*setup).journaled,
-	plant.LeaderEpochKept:     func(s *setup) bool { return !s.replicated },
-	plant.BehindDurable:       func(s *setup) bool { return !s.replicated },
-	plant.BehindNotRewritten:  func(s *setup) bool { return !s.replicated },
-	plant.ShareUnsynced:       (*setup).sharing,
-	plant.ShareNameUnsynced:   (*setup).sharing,
-	plant.ShareFailureIgnored: (*setup).sharing,
-	plant.FlightsProven:       (*setup).overlapping,
-	plant.CutUnsynced:         (*setup).cutting,
-	plant.FlightUnsynced:      (*setup).overlapping,
-	plant.FlightRoomIgnored:   (*setup).overlapping,
-	plant.AcknowledgedBefore:  nil,
+	plant.TicketIgnored:         (*setup).journaled,
+	plant.TornRun:               (*setup).journaled,
+	plant.HalfReused:            (*setup).journaled,
+	plant.HeaderLazy:            (*setup).journaled,
+	plant.PointAhead:            (*setup).journaled,
+	plant.RunNotRewritten:       (*setup).journaled,
+	plant.WatermarkEarly:        func(s *setup) bool { return !s.replicated },
+	plant.NoFlush:               (*setup).journaled,
+	plant.TruncationEarly:       func(s *setup) bool { return s.journaled() && s.replicated },
+	plant.LargeUnsynced:         (*setup).journaled,
+	plant.AboveJournal:          (*setup).journaled,
+	plant.QueueDropped:          (*setup).journaled,
+	plant.ForeignOverwritten:    (*setup).journaled,
+	plant.RoomIgnored:           (*setup).journaled,
+	plant.LeaderEpochKept:       func(s *setup) bool { return !s.replicated },
+	plant.BehindDurable:         func(s *setup) bool { return !s.replicated },
+	plant.BehindNotRewritten:    func(s *setup) bool { return !s.replicated },
+	plant.PortionUnsynced:       (*setup).sharing,
+	plant.PortionNameUnsynced:   (*setup).sharing,
+	plant.PortionFailureIgnored: (*setup).sharing,
+	plant.FlightsProven:         (*setup).overlapping,
+	plant.CutUnsynced:           (*setup).cutting,
+	plant.FlightUnsynced:        (*setup).overlapping,
+	plant.FlightRoomIgnored:     (*setup).overlapping,
+	plant.AcknowledgedBefore:    nil,
 
 	plant.FailedJournalReplayed: (*setup).journaled,
 }
 
-// sharing reports whether shares of journal runs are written directly into their segments.
+// sharing reports whether portions of journal runs are written directly into their segments.
 func (s *setup) sharing() bool { return s.journaled() && s.shareBytes > 0 }
 
 // overlapping reports whether runs of the journal overlap.
@@ -67,7 +67,7 @@ var plantedHarms = map[plant.Bug]string{
 // TestPlanted checks that the model finds each seeded bug, and that the same histories pass
 // without it.
 func TestPlanted(t *testing.T) {
-	bugs := slices.Concat(plant.All, plant.Shares, plant.Flights, plant.Cleaning, []plant.Bug{plant.FailedJournalReplayed})
+	bugs := slices.Concat(plant.All, plant.Portions, plant.Flights, plant.Cleaning, []plant.Bug{plant.FailedJournalReplayed})
 	runner.FindBugs(t, bugs, func(_ *testing.T, bug plant.Bug) rig.Search {
 		return rig.Search{Histories: plantedHistories, Harm: plantedHarms[bug], Seed: seedsFor(bug)}
 	})

@@ -17,7 +17,7 @@ type setup struct {
 	compacting bool // all topics are compacted, and the cleaner runs
 
 	memory, journal, tail int64 // bytes
-	shareBytes            int64 // see rig.ShareBytes
+	shareBytes            int64 // see rig.PortionBytes
 	overlaps              bool  // see rig.Overlaps
 	cutBytes              int64 // see rig.CutBytes
 	cleaner               cleaner.Options

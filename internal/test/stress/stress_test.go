@@ -34,7 +34,7 @@ var (
 const lifetime = 1500 * time.Millisecond
 
 func init() {
-	rig.ShareFlag(flag.CommandLine)
+	rig.PortionFlag(flag.CommandLine)
 	rig.OverlapFlag(flag.CommandLine)
 }
 
@@ -53,7 +53,7 @@ func forceCores(cutBytes int64) {
 
 // restoreDefaults undoes what the stores of a test have set for the whole process.
 func restoreDefaults() {
-	journal.ForceShareBytes(0)
+	journal.ForcePortionBytes(0)
 	overlap.Force(false)
 	forceCores(0)
 }
@@ -208,10 +208,10 @@ func (r *run) open(maintenance time.Duration) *oncelog.Store {
 	}
 	overlap.Force(rig.Overlaps(rand.Uint64()))
 	forceCores(rig.CutBytes(rand.Uint64()))
-	if share := rig.ShareBytes(rand.Uint64()); r.mem != nil {
-		r.mem.SetDirect(share)
+	if portion := rig.PortionBytes(rand.Uint64()); r.mem != nil {
+		r.mem.SetDirect(portion)
 	} else {
-		journal.ForceShareBytes(share)
+		journal.ForcePortionBytes(portion)
 	}
 	store, err := oncelog.Open(r.dir, o)
 	if err != nil {

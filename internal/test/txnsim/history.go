@@ -171,7 +171,7 @@ func (h *history) setUp() {
 	h.addServices()
 	h.addBucket()
 	mem := vfs.NewMem()
-	mem.SetDirect(rig.ShareBytes(h.seed))
+	mem.SetDirect(rig.PortionBytes(h.seed))
 	mem.SetSlow(rig.Overlaps(h.seed))
 	mem.SetCut(rig.CutBytes(h.seed))
 	h.newDisk(mem)

@@ -11,7 +11,7 @@ import (
 var runner = rig.NewRunner(flag.CommandLine, "txnsim", Run, (*Counts).add)
 
 func init() {
-	rig.ShareFlag(flag.CommandLine)
+	rig.PortionFlag(flag.CommandLine)
 	rig.OverlapFlag(flag.CommandLine)
 }
 

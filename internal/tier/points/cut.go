@@ -81,7 +81,7 @@ func (c *cut) addSources(t *tier.Table, before map[tier.Key]uploaded) error {
 				return fmt.Errorf("%s: %w", p.Partition, segment.ErrGone)
 			}
 			src.tiered = u.Extent
-			if config := c.Manifest.Member(p.Partition).Topic.Config; config == nil || !config.Tiered {
+			if config := c.Manifest.StoredPartition(p.Partition).Topic.Config; config == nil || !config.Tiered {
 				src.tiered.End = min(u.Released, u.End) // the restored store would delete what it lacks locally
 			}
 		}

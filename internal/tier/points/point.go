@@ -120,7 +120,7 @@ func (p *point) tierState() *partition {
 
 // keyOf returns what tiered storage calls a partition of the point.
 func (p *point) keyOf(part *partition) tier.Key {
-	m := p.manifest.Member(part.name())
+	m := p.manifest.StoredPartition(part.name())
 	return tier.Key{Topic: m.Key().Topic, Partition: part.Index}
 }
 

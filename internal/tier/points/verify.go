@@ -104,7 +104,7 @@ func (v *Verifier) damagedPack(ctx context.Context, history tier.ID, name string
 
 // isTiered reports whether a partition of a point uses the bucket. A manifest that was rebuilt does not show that.
 func (p *point) isTiered(part *partition) bool {
-	return part.TieredBytes > 0 || p.manifest.Member(part.name()).Topic.Tiered
+	return part.TieredBytes > 0 || p.manifest.StoredPartition(part.name()).Topic.Tiered
 }
 
 // tieredOf reads the state topic of a point into memory, and checks the segments that it names.

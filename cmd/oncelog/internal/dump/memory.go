@@ -48,7 +48,7 @@ func (d *dumper) beginMemory(root string) {
 func (d *dumper) overlayMemory(dir string, tp topic.Partition) {
 	m := &d.memory
 	if m.partition, m.fs, m.pieces = tp, nil, nil; m.dir != nil {
-		member := m.dir.Manifest.Member(tp)
+		member := m.dir.Manifest.StoredPartition(tp)
 		m.key, m.pieces = member.Key(), m.dir.Recovery.Pieces(member.Key())
 		m.fs = (&logscan.Source{FS: d.fs, Dir: dir}).View(m.pieces)
 	}

@@ -38,7 +38,7 @@ func withTiered(ctx context.Context, fsys vfs.FS, dir string, use func(*catalog.
 		return x.Segments > 0
 	}
 	c.Each(func(tp topic.Partition, l *log.Log, _ error) {
-		if l != nil && (manifest.Member(tp).Topic.Tiered || uploaded(l)) {
+		if l != nil && (manifest.StoredPartition(tp).Topic.Tiered || uploaded(l)) {
 			stored = append(stored, points.Stored{Partition: tp, Key: tier.KeyOf(l), Start: l.Frontiers().LogStart, LocalStart: l.LocalStart()})
 		}
 	})

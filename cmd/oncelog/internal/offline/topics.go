@@ -125,7 +125,7 @@ func (t *topicsListing) read(dir string) error {
 			continue
 		}
 		t.Progress.Step(dir, i, len(c.Partitions))
-		s := d.Source(d.Manifest.Member(tp))
+		s := d.Source(d.Manifest.StoredPartition(tp))
 		path, start := s.Dir, s.Points.LogStart
 		if !s.Points.Listed {
 			start = batch.None

@@ -10,7 +10,7 @@
 // everything that Member.Durable was called for: nothing survives that was published after
 // something that is lost.
 //
-// If a log has a large share of a run, the flusher first has the log make those bytes durable in
+// If a log has a large portion of a run, the flusher first has the log make those bytes durable in
 // their segment (RangeSyncer), and the run gets only references to them. Until the run is complete
 // they count for nothing, because the journal decides where a log ends.
 //

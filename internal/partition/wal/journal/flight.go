@@ -142,8 +142,8 @@ func (j *Journal) gainsFromFlight(run []entry) bool {
 	if j.cuts() && !isOnlyRun {
 		return true
 	}
-	// Under bulk load, small runs in flight would only keep the next shares from growing.
-	return !j.hasWrittenShares() && j.overlaps()
+	// Under bulk load, small runs in flight would only keep the next portions from growing.
+	return !j.hasWrittenPortions() && j.overlaps()
 }
 
 // launchWrite gives a run its place at j.pos, and starts its flight. mayLaunch has allowed that.

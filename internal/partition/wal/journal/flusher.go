@@ -231,7 +231,7 @@ func (j *Journal) flushAlone(run []entry, size int64) bool {
 	}
 	j.clearNoRoom()
 	j.flights.repeats = false
-	j.flights.afterBulk = !fitsBuffer(size) || j.hasWrittenShares()
+	j.flights.afterBulk = !fitsBuffer(size) || j.hasWrittenPortions()
 	j.erasure.overwritten(j.current, &j.halves[j.current], j.pos)
 	j.take(run)
 	j.markDurable(run, size, j.encoded)
@@ -242,7 +242,7 @@ func (j *Journal) flushAlone(run []entry, size int64) bool {
 }
 
 // refill prepares the pending entries for the next run, and returns false if the journal has failed or is closed.
-// A backlog is cut to its end first. Meanwhile the shares of the queued entries can grow.
+// A backlog is cut to its end first. Meanwhile the portions of the queued entries can grow.
 func (j *Journal) refill() bool {
 	if j.hasBacklog() {
 		return j.Err() == nil
@@ -251,7 +251,7 @@ func (j *Journal) refill() bool {
 		return false
 	}
 	if len(j.flights.list) == 0 || j.cuts() {
-		j.writeShares()
+		j.writePortions()
 	}
 	return true
 }

@@ -41,9 +41,9 @@ type Handle struct {
 	left bool // guarded by queue.mu
 
 	// Guarded by flushMu.
-	in    [2]bool // whether it has frames in each half
-	moved bool    // it is in Journal.unwoken
-	share int     // in shares.group: 1 + the index of its last share; otherwise 0
+	in      [2]bool // whether it has frames in each half
+	moved   bool    // it is in Journal.unwoken
+	portion int     // in portions.group: 1 + the index of its last portion; otherwise 0
 }
 
 func compareHandles(a, b *Handle) int {

@@ -74,16 +74,16 @@ type Journal struct {
 	lacksRoom  atomic.Bool  // see LacksRoom; likewise
 	admitted   atomic.Int32 // the admission at the last release; likewise
 
-	flushMu sync.Mutex // being the flusher; guards all below. Only release unlocks it
-	closed  bool
-	header  header // as it is durable, in both copies
-	writer  *runWriter
-	pending []entry       // taken from the queue, and older than all entries in it
-	used    int           // number of pending entries that are written
-	encoded time.Duration // time for encoding the current run
-	shares  shares
-	flights flights
-	unwoken *wakeList
+	flushMu  sync.Mutex // being the flusher; guards all below. Only release unlocks it
+	closed   bool
+	header   header // as it is durable, in both copies
+	writer   *runWriter
+	pending  []entry       // taken from the queue, and older than all entries in it
+	used     int           // number of pending entries that are written
+	encoded  time.Duration // time for encoding the current run
+	portions portions
+	flights  flights
+	unwoken  *wakeList
 	// Where the next run goes.
 	current  int // half
 	pos      int64
@@ -131,7 +131,7 @@ func Start(o Options) (*Journal, error) {
 		j.flushOne()
 	}
 	if j.HasFile() {
-		j.shares = shares{bytesMin: shareBytes(o.FS, o.Dir), serial: o.Manual}
+		j.portions = portions{bytesMin: portionBytes(o.FS, o.Dir), serial: o.Manual}
 	}
 	j.flights.gate.Always = vfs.SimulatesSlowDisk(o.FS)
 	j.enter(int(h.first))
@@ -240,11 +240,11 @@ type Stats struct {
 	Frames   int64 // in these
 	Bytes    int64 // that these frames carry
 	Written  int64 // bytes handed to the file, headers of the file not counted
-	Referred int64 // bytes of shares that were synced in their segments instead
+	Referred int64 // bytes of portions that were synced in their segments instead
 	Stalls   int64 // flushes that met no room
 	Freed    int64 // halves
 	// Serial is the time of the steps that take one run at a time: encoding it, or only hashing it in a flight,
-	// and moving its frontiers. It leaves out the last write of each run, the syncs, and the writes of shares.
+	// and moving its frontiers. It leaves out the last write of each run, the syncs, and the writes of portions.
 	Serial time.Duration
 	// Queued entries wait for a flush now, with QueuedBytes.
 	Queued, QueuedBytes int64

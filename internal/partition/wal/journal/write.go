@@ -45,7 +45,7 @@ func (j *Journal) write(run []entry, size int64) error {
 	if err := j.file.Datasync(); err != nil {
 		return err
 	}
-	j.pace.Flushed(syncing.Add(-j.shares.took))
+	j.pace.Flushed(syncing.Add(-j.portions.took))
 	j.sample(size, time.Since(writing), 0)
 	j.chain.pass(h.sequence+1, sum)
 	j.pos += padded(size)

@@ -15,8 +15,8 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
-// shareBed is a log whose journal flushes only when a caller waits.
-type shareBed struct {
+// portionBed is a log whose journal flushes only when a caller waits.
+type portionBed struct {
 	*bed
 	mem     *vfs.Mem
 	journal func() *wal.Journal
@@ -28,8 +28,8 @@ type shareBed struct {
 	fail func(faultfs.Op) error
 }
 
-func newShareBed(t *testing.T, memory int64) *shareBed {
-	b := &shareBed{bed: newDirectBed(t, Config{})}
+func newPortionBed(t *testing.T, memory int64) *portionBed {
+	b := &portionBed{bed: newDirectBed(t, Config{})}
 	b.mem = b.fs.(*vfs.Mem)
 	b.mem.SetWindows()
 	b.o.FS = faultfs.New(b.mem, faultfs.Plan{Hook: func(op faultfs.Op) error {
@@ -51,7 +51,7 @@ func newShareBed(t *testing.T, memory int64) *shareBed {
 }
 
 // queue appends batches without flushing them.
-func (b *shareBed) queue(batches, size int) {
+func (b *portionBed) queue(batches, size int) {
 	b.t.Helper()
 	for range batches {
 		v := valueOf(size)
@@ -63,7 +63,7 @@ func (b *shareBed) queue(batches, size int) {
 	}
 }
 
-func (b *shareBed) flush() {
+func (b *portionBed) flush() {
 	b.t.Helper()
 	if err := b.journal().Flush(b.t.Context()); err != nil {
 		b.t.Fatal(err)
@@ -71,7 +71,7 @@ func (b *shareBed) flush() {
 }
 
 // takeOps returns the operations since the last call, and sets the function that fails later ones.
-func (b *shareBed) takeOps(fail func(faultfs.Op) error) []faultfs.Op {
+func (b *portionBed) takeOps(fail func(faultfs.Op) error) []faultfs.Op {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	ops := b.ops
@@ -80,7 +80,7 @@ func (b *shareBed) takeOps(fail func(faultfs.Op) error) []faultfs.Op {
 }
 
 // checkPowerLoss checks that all batches survive a power loss that keeps nothing unsynced.
-func (b *shareBed) checkPowerLoss() {
+func (b *portionBed) checkPowerLoss() {
 	b.t.Helper()
 	after := &bed{t: b.t, o: Options{Dir: b.o.Dir, Partition: b.o.Partition, OwnOnly: true, Journaled: true}}
 	after.o.FS = b.mem.CrashClone(vfs.CrashOptions{KeepUnsynced: vfs.KeepNone})
@@ -104,8 +104,8 @@ func isSegment(op faultfs.Op, kind faultfs.Kind) bool {
 	return op.Kind == kind && strings.HasSuffix(op.Name, ".log")
 }
 
-func TestShare_WrittenOnce(t *testing.T) {
-	b := newShareBed(t, 64<<20)
+func TestPortion_WrittenOnce(t *testing.T) {
+	b := newPortionBed(t, 64<<20)
 	b.queue(1, 100)
 	b.flush()
 	b.l.unsyncedNames.Add(1) // as after a roll
@@ -151,10 +151,10 @@ func TestShare_WrittenOnce(t *testing.T) {
 	}
 }
 
-// TestShare_LargeBatchesShareOneSync checks that batches of the size that clients send under load take part in the group commit.
-func TestShare_LargeBatchesShareOneSync(t *testing.T) {
+// TestPortion_LargeBatchesShareOneSync checks that batches of the size that clients send under load take part in the group commit.
+func TestPortion_LargeBatchesShareOneSync(t *testing.T) {
 	for memory, want := range map[int64]int{16 << 20: 1, 8 << 20: 5} {
-		b := newShareBed(t, memory)
+		b := newPortionBed(t, memory)
 		b.takeOps(nil)
 		b.queue(5, 1_000_000)
 		b.flush()
@@ -167,9 +167,9 @@ func TestShare_LargeBatchesShareOneSync(t *testing.T) {
 	}
 }
 
-// TestShare_LargeBatchNeverWaitsForMemory queues more large batches than the write buffer holds.
-func TestShare_LargeBatchNeverWaitsForMemory(t *testing.T) {
-	b := newShareBed(t, 16<<20)
+// TestPortion_LargeBatchNeverWaitsForMemory queues more large batches than the write buffer holds.
+func TestPortion_LargeBatchNeverWaitsForMemory(t *testing.T) {
+	b := newPortionBed(t, 16<<20)
 	b.queue(20, 1_000_000)
 	if waits := b.l.Metrics().MemoryWaits; waits > 0 {
 		t.Errorf("%d appends waited for memory", waits)
@@ -178,9 +178,9 @@ func TestShare_LargeBatchNeverWaitsForMemory(t *testing.T) {
 	b.checkPowerLoss()
 }
 
-// TestShare_AroundUnbufferedBatch writes shares on both sides of a batch that went straight to the segment.
-func TestShare_AroundUnbufferedBatch(t *testing.T) {
-	b := newShareBed(t, 8<<20)
+// TestPortion_AroundUnbufferedBatch writes portions on both sides of a batch that went straight to the segment.
+func TestPortion_AroundUnbufferedBatch(t *testing.T) {
+	b := newPortionBed(t, 8<<20)
 	b.queue(10, 64<<10)
 	b.queue(1, 2*wal.LargeBytes)
 	b.queue(10, 64<<10)
@@ -191,8 +191,8 @@ func TestShare_AroundUnbufferedBatch(t *testing.T) {
 	b.checkPowerLoss()
 }
 
-func TestShare_FallsBackToJournal(t *testing.T) {
-	// Only the share's own operation fails, and not the write-back that follows it in the background.
+func TestPortion_FallsBackToJournal(t *testing.T) {
+	// Only the portion's own operation fails, and not the write-back that follows it in the background.
 	failing := func(kind faultfs.Kind, err error) func(faultfs.Op) error {
 		failed := false
 		return func(op faultfs.Op) error {
@@ -209,7 +209,7 @@ func TestShare_FallsBackToJournal(t *testing.T) {
 		fail          func(faultfs.Op) error
 		fails         bool // the log
 	}{
-		{name: "small share", batches: 3, size: 64 << 10},
+		{name: "small portion", batches: 3, size: 64 << 10},
 		{name: "tiny batches", batches: 600, size: 1 << 10},
 		{name: "full disk", batches: 10, size: 64 << 10, fail: failing(faultfs.Write, syscall.ENOSPC)},
 		{name: "no descriptor", batches: 10, size: 64 << 10, fail: failing(faultfs.Write, syscall.EMFILE)},
@@ -217,7 +217,7 @@ func TestShare_FallsBackToJournal(t *testing.T) {
 		{name: "failed sync", batches: 10, size: 64 << 10, fail: failing(faultfs.Sync, syscall.EIO), fails: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			b := newShareBed(t, 32<<20)
+			b := newPortionBed(t, 32<<20)
 			b.queue(c.batches, c.size)
 			queued := b.bytes
 			b.takeOps(c.fail)
@@ -233,9 +233,9 @@ func TestShare_FallsBackToJournal(t *testing.T) {
 	}
 }
 
-// TestShare_MemoryIsReleased appends more than the memory holds. No append may have to wait for it.
-func TestShare_MemoryIsReleased(t *testing.T) {
-	b := newShareBed(t, 4<<20)
+// TestPortion_MemoryIsReleased appends more than the memory holds. No append may have to wait for it.
+func TestPortion_MemoryIsReleased(t *testing.T) {
+	b := newPortionBed(t, 4<<20)
 	for range 12 {
 		b.queue(10, 64<<10)
 		b.flush()
@@ -247,7 +247,7 @@ func TestShare_MemoryIsReleased(t *testing.T) {
 		t.Errorf("%d appends waited for memory", waits)
 	}
 	if b.journal().Stats().Referred == 0 {
-		t.Error("no share was written once")
+		t.Error("no portion was written once")
 	}
 	if got := b.read(0, ReadOptions{}); !slices.Equal(got, b.offsets) {
 		t.Errorf("read the batches %v, want %v", got, b.offsets)

@@ -10,17 +10,17 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
-// sharingLog is a member that can write its shares.
-type sharingLog struct {
+// portionLog is a member that can write its portions.
+type portionLog struct {
 	waitingLog
 	write func() bool
 }
 
-func (l *sharingLog) SyncRange(_, _ int64) bool { return l.write() }
+func (l *portionLog) SyncRange(_, _ int64) bool { return l.write() }
 
-// TestShares_WrittenInParallel lets each write wait for all others. One of them declines. The run
+// TestPortions_WrittenInParallel lets each write wait for all others. One of them declines. The run
 // must have the batches in the order of publishing, with one reference for each written batch.
-func TestShares_WrittenInParallel(t *testing.T) {
+func TestPortions_WrittenInParallel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const logs, declining = 3, 1
 		mem := vfs.NewMem()
@@ -30,9 +30,9 @@ func TestShares_WrittenInParallel(t *testing.T) {
 		defer j.Close()
 		var all sync.WaitGroup
 		all.Add(logs)
-		var members [logs]*sharingLog
+		var members [logs]*portionLog
 		for i := range members {
-			m := &sharingLog{waitingLog: waitingLog{t: t}, write: func() bool {
+			m := &portionLog{waitingLog: waitingLog{t: t}, write: func() bool {
 				all.Done()
 				all.Wait()
 				return i != declining
@@ -70,9 +70,9 @@ func TestShares_WrittenInParallel(t *testing.T) {
 	})
 }
 
-// TestShares_JoinLargeOne checks that a share from a quarter of the size on is written once only together
+// TestPortions_JoinLargeOne checks that a portion from a quarter of the size on is written once only together
 // with a large one.
-func TestShares_JoinLargeOne(t *testing.T) {
+func TestPortions_JoinLargeOne(t *testing.T) {
 	const large = 4000
 	for _, c := range []struct {
 		sizes []int
@@ -87,7 +87,7 @@ func TestShares_JoinLargeOne(t *testing.T) {
 		must(t, err)
 		written := make([]bool, len(c.sizes))
 		for i, size := range c.sizes {
-			m := &sharingLog{waitingLog: waitingLog{t: t}, write: func() bool {
+			m := &portionLog{waitingLog: waitingLog{t: t}, write: func() bool {
 				written[i] = true
 				return true
 			}}
@@ -102,14 +102,14 @@ func TestShares_JoinLargeOne(t *testing.T) {
 		must(t, j.Flush(t.Context()))
 		must(t, j.Close())
 		if !slices.Equal(written, c.want) {
-			t.Errorf("of shares with %v bytes, %v were written once, want %v", c.sizes, written, c.want)
+			t.Errorf("of portions with %v bytes, %v were written once, want %v", c.sizes, written, c.want)
 		}
 	}
 }
 
-// TestShares_SoonerWithManyPartitions checks that shares of a third of the size are written once only if many
-// partitions are busy, and only if a run has many such shares.
-func TestShares_SoonerWithManyPartitions(t *testing.T) {
+// TestPortions_SoonerWithManyPartitions checks that portions of a third of the size are written once only if many
+// partitions are busy, and only if a run has many such portions.
+func TestPortions_SoonerWithManyPartitions(t *testing.T) {
 	const large = 16 << 10
 	var builder batch.Builder
 	second := batch.Plain
@@ -118,17 +118,17 @@ func TestShares_SoonerWithManyPartitions(t *testing.T) {
 	builder.Add(0, nil, make([]byte, large/3))
 	b, err := builder.Finish()
 	must(t, err)
-	for _, c := range []struct{ busy, shares, want int }{
-		{busy: 20, shares: 20},
-		{busy: 64, shares: 4},
-		{busy: 64, shares: 20, want: 20},
+	for _, c := range []struct{ busy, portions, want int }{
+		{busy: 20, portions: 20},
+		{busy: 64, portions: 4},
+		{busy: 64, portions: 20, want: 20},
 	} {
 		mem := vfs.NewMem()
 		mem.SetDirect(large)
 		j := started(t, Options{FS: mem, Manual: true})
 		written := 0
 		for i := range c.busy {
-			m := &sharingLog{waitingLog: waitingLog{t: t}, write: func() bool {
+			m := &portionLog{waitingLog: waitingLog{t: t}, write: func() bool {
 				written++
 				return true
 			}}
@@ -137,13 +137,13 @@ func TestShares_SoonerWithManyPartitions(t *testing.T) {
 			j.Run()
 		}
 		for h := range j.members {
-			if int(h.key.Partition) < c.shares {
+			if int(h.key.Partition) < c.portions {
 				h.Publish(b, 0, 1, 1, 2)
 			}
 		}
 		j.TryFlush()
 		if written != c.want {
-			t.Errorf("%+v: %d shares were written once", c, written)
+			t.Errorf("%+v: %d portions were written once", c, written)
 		}
 	}
 }
@@ -153,12 +153,12 @@ type copyingFS struct{ vfs.FS }
 
 func (copyingFS) Place(string) (vfs.Place, error) { return vfs.Place{Name: "btrfs", Copies: true}, nil }
 
-func TestShares_NotOnCopyingFileSystem(t *testing.T) {
+func TestPortions_NotOnCopyingFileSystem(t *testing.T) {
 	for fsys, want := range map[vfs.FS]bool{vfs.NewMem(): true, copyingFS{vfs.NewMem()}: false} {
 		j, err := Start(Options{FS: fsys, Dir: ".", Bytes: 1 << 20, Manual: true})
 		must(t, err)
 		if got := j.WritesOnce(); got != want {
-			t.Errorf("%T: shares are written once: %t, want %t", fsys, got, want)
+			t.Errorf("%T: portions are written once: %t, want %t", fsys, got, want)
 		}
 		must(t, j.Close())
 	}

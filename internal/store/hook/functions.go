@@ -1,0 +1,50 @@
+package hook
+
+import (
+	"context"
+
+	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/log"
+)
+
+// These functions of package log concern no single log. That package can export them only as methods of what
+// log.Hold returns, because programs must not call them. The comments of those methods have the details.
+
+// CheckDurability returns a log.ErrInvalidOptions for an unknown mode.
+func CheckDurability(d log.Durability) error { return log.Hold(nil, owner.Store()).CheckDurability(d) }
+
+// CheckIsolation returns a log.ErrInvalidOptions for an unknown level.
+func CheckIsolation(i log.Isolation) error { return log.Hold(nil, owner.Store()).CheckIsolation(i) }
+
+// Intact returns log.ErrFault if the bytes of f have changed.
+func Intact(f *log.Fetched) error { return log.Hold(nil, owner.Store()).Intact(f) }
+
+// GiveBack frees the space that the logs of w have allocated in advance, and reports whether there was any.
+func GiveBack(w *log.Workers) bool { return Log(nil).GiveBack(w) }
+
+// Relief returns a function like GiveBack for one operation, which is repeated while the function returns true.
+func Relief(w *log.Workers) func() bool { return Log(nil).Relief(w) }
+
+// OnRemoval makes the logs of w call removed whenever they have removed records.
+func OnRemoval(w *log.Workers, removed func()) { Log(nil).OnRemoval(w, removed) }
+
+// Throttle slows down the logs of w whose appends outrun the disk.
+func Throttle(w *log.Workers, allowance, limit int64) { Log(nil).Throttle(w, allowance, limit) }
+
+// Each calls do for 0 to n-1, and may do so in parallel.
+type Each = func(n int, do func(i int))
+
+// DeleteAll does the same as Log.DeleteRecords for logs of one store, with one offset for each.
+func DeleteAll(ctx context.Context, logs []*log.Log, offsets []int64, each Each) []error {
+	return Log(nil).DeleteAll(ctx, logs, offsets, each)
+}
+
+// RetainAll does the same as Log.Retain for logs of one store.
+func RetainAll(ctx context.Context, logs []*log.Log, each Each) []error {
+	return Log(nil).RetainAll(ctx, logs, each)
+}
+
+// SweepAll records the present starts of logs, and removes the segments below them.
+func SweepAll(ctx context.Context, logs []*log.Log, secure bool, each Each) []error {
+	return Log(nil).SweepAll(ctx, logs, secure, each)
+}
