@@ -152,7 +152,7 @@ func (p *loader) loadProducers() error {
 	if err != nil {
 		return err
 	}
-	if head > 0 && r.at < 0 && !p.source.BeginsPlain() {
+	if head > 0 && r.at < 0 {
 		p.events = append(p.events, Event{Kind: EventProducerStateLost, From: l.front.LogStart(), To: end})
 	}
 	l.table, l.snapshotBytes = r.table, -r.bytes

@@ -80,18 +80,11 @@ func (r *removal) below(offset int64) error {
 		if n = l.spareForCopies(n); n == 0 {
 			return nil
 		}
-		mark := l.unmarkPlain
-		if covered == 0 {
-			mark = l.markPlain
-		}
-		if err := mark(); err != nil {
-			return err
-		}
 		if err := r.removeSegments(n); err != nil {
 			return err
 		}
 		l.o.Workers.notifySpace()
-		if covered == 0 { // Kafka and a store know no mark, and would report that producers may be lost.
+		if covered == 0 { // Without a snapshot, the next recovery would report that producers may be lost.
 			if err := r.ensureSnapshot(0); err != nil && !errors.Is(err, ErrNoSpace) {
 				return err
 			}

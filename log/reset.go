@@ -19,7 +19,8 @@ import (
 //
 // The change is durable when Reset returns, in both durability modes, and it needs no free space. After a crash
 // or an I/O error during the call, the log is either reset, or it has its old start and has lost none, some or
-// all of its records from the end. It may also have forgotten producers. Call Reset again then.
+// all of its records from the end. Call Reset again then. Until that call, Check and Verify report a damaged
+// producer snapshot if the old start is inside a batch.
 //
 // Appends wait meanwhile, and those that still wait for their flush return ErrTruncated. Reads behave as they do
 // during Rewind, and may find the log empty at its old start.
@@ -71,11 +72,10 @@ func (l *Log) checkOnItsOwn(op string) error {
 }
 
 // reset performs Reset with appends kept out. Each step leaves files that recovery accepts as they are:
-//  1. Lower the recorded points to the log start, as a truncation does. Save the producers of the deleted
-//     segments, and mark the log as one that needs no other snapshot.
+//  1. Lower the recorded points to the log start, as a truncation does, and write a producer snapshot there.
 //  2. Remove the segments from last to first, and then the leader epochs.
 //  3. Write a snapshot at the new offset, and record that offset. A log without segments begins at its recorded start.
-//  4. Remove the other snapshots and a mark that is no longer needed, and create the first segment.
+//  4. Remove the other snapshots, and create the first segment.
 //
 // Removing the first segments first would leave a follower that claims to have deleted records which it needs.
 func (l *Log) reset(ctx context.Context, offset int64) error {
@@ -100,11 +100,8 @@ func (l *Log) reset(ctx context.Context, offset int64) error {
 	l.resetMu.Lock()
 	defer l.resetMu.Unlock()
 	l.front.Reset(start)
-	err := l.saveProducersBefore(start)
+	err := l.snapshotIfPossible(l.producersAtStart(start), start)
 	l.forgetRecordsLocked()
-	if err == nil {
-		err = l.markPlain()
-	}
 	if err == nil {
 		err = l.removeFilesLocked(start)
 	}
@@ -123,25 +120,19 @@ func (l *Log) awaitReset() {
 	defer l.resetMu.Unlock()
 }
 
-// saveProducersBefore writes a snapshot at the base of the segment that has the log start, which is removed last.
-// The start itself may be inside a batch, where no snapshot can be. It writes none if the deleted batches cannot be
-// read, because Reset must also work on a damaged log.
-func (l *Log) saveProducersBefore(start int64) error {
-	if l.table.Len() == 0 {
-		return nil
+// producersAtStart returns the producer state at the log start. It returns an empty one if the deleted batches
+// cannot be read, because Reset must also work on a damaged log.
+func (l *Log) producersAtStart(start int64) *producerstate.Table {
+	if l.table.Len() > 0 {
+		if table, err := l.producersAt(start); err == nil {
+			return table
+		}
 	}
-	v := l.view.Load()
-	base := v.segments[max(v.find(start), 0)].Base
-	if slices.Contains(l.snapshots.Offsets(), base) {
-		return nil
-	}
-	if table, err := l.producersAt(base); err == nil && table.Len() > 0 {
-		return l.snapshotIfPossible(table, base)
-	}
-	return nil
+	return producerstate.New(producerstate.Options{})
 }
 
-// snapshotIfPossible writes a snapshot for a log that begins at offset. On a full disk it leaves no snapshot there.
+// snapshotIfPossible writes a snapshot, so that recovery does not report lost producers for a log that begins at
+// offset. On a full disk it leaves no snapshot there.
 func (l *Log) snapshotIfPossible(table *producerstate.Table, offset int64) error {
 	if offset > 0 {
 		if err := l.snapshots.Store(table.AppendSnapshot(nil), offset); !errors.Is(err, ErrNoSpace) {
@@ -197,11 +188,6 @@ func (l *Log) beginAtLocked(ctx context.Context, offset int64) error {
 	}
 	if err := errors.Join(l.snapshots.RemoveBelow(offset), l.snapshots.RemoveAbove(offset)); err != nil {
 		return err
-	}
-	if offset == 0 || len(l.snapshots.Offsets()) > 0 {
-		if err := l.unmarkPlain(); err != nil {
-			return err
-		}
 	}
 	s, err := l.createSegment(offset, false, 0)
 	if err != nil {

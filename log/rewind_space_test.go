@@ -6,9 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
 func TestOpen_SmallDiskHasSeveralSegments(t *testing.T) {
@@ -49,62 +47,6 @@ func TestRewind_NothingOnFullDisk(t *testing.T) {
 	appendDrafts(t, l, 5, "value")
 	mem.SetCapacity(mem.Used())
 	succeed(t, l.Rewind(t.Context(), 5))
-}
-
-func TestReset_CrashWithStartInsideBatch(t *testing.T) {
-	for _, hasProducer := range []bool{false, true} {
-		ctx, mem := t.Context(), vfs.NewMem()
-		var crashes []*vfs.Mem
-		kill := func(faultfs.Op) error {
-			crashes = append(crashes, mem.KillClone())
-			return nil
-		}
-		l := openWAL(t, faultfs.New(mem, faultfs.Plan{Hook: kill}), Config{})
-		for i := range int32(3) {
-			b := plain(10, "value")
-			if hasProducer {
-				b = idempotent(batch.Producer{ID: 7}, 10*i, 10)
-			}
-			succeed(t, second(l.Append(ctx, b, AppendOptions{})))
-			succeed(t, l.Roll())
-		}
-		succeed(t, second(l.DeleteRecords(ctx, 15)))
-		crashes = nil
-		succeed(t, l.Reset(ctx, 100))
-		for _, crashed := range crashes {
-			if report, err := Verify(ctx, Options{FS: crashed, Dir: "d"}, VerifyOptions{}); err != nil || report.Damage > 0 {
-				t.Fatalf("Verify returns %+v, %v", report.Findings, err)
-			}
-			succeed(t, openWAL(t, crashed, Config{}).Check(ctx))
-		}
-	}
-}
-
-// A log that once did without a snapshot still reports the loss of one that it needs later.
-func TestDeleteRecords_SnapshotReplacesMark(t *testing.T) {
-	ctx, mem := t.Context(), vfs.NewMem()
-	l := openWAL(t, mem, Config{})
-	damageWithoutSnapshots := func() int {
-		crashed := mem.KillClone()
-		for _, at := range l.snapshots.Offsets() {
-			succeed(t, crashed.Remove(l.snapshots.Path(at)))
-		}
-		report, err := Verify(ctx, Options{FS: crashed, Dir: "d"}, VerifyOptions{})
-		succeed(t, err)
-		return report.Damage
-	}
-	mem.SetCapacity(1)
-	succeed(t, l.Reset(ctx, 100))
-	mem.SetCapacity(0)
-	succeed(t, second(l.Append(ctx, idempotent(batch.Producer{ID: 7}, 0, 1), AppendOptions{})))
-	if n := damageWithoutSnapshots(); n != 0 {
-		t.Errorf("Verify finds %d damages while the log has the producer's batch", n)
-	}
-	succeed(t, l.Roll())
-	succeed(t, second(l.DeleteRecords(ctx, 101)))
-	if n := damageWithoutSnapshots(); n != 1 {
-		t.Errorf("Verify finds %d damages after that batch was deleted", n)
-	}
 }
 
 func TestRewindAndReset_EndedContext(t *testing.T) {

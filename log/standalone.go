@@ -91,27 +91,6 @@ func (l *Log) checkDir() error {
 	return l.unwritten("write to", vfs.NoSpace(err))
 }
 
-// markPlain records that the log needs no producer snapshot for the batches before its first segment. Only a log
-// that stores its own points does that. If not even an empty file fits, the next recovery may report lost producers.
-func (l *Log) markPlain() error {
-	if l.alone.points == nil {
-		return nil
-	}
-	err := l.withSpare(func() error { return logdir.MarkPlain(l.o.FS, l.o.Dir) })
-	if vfs.IsFull(err) {
-		return nil
-	}
-	return err
-}
-
-// unmarkPlain undoes markPlain when a snapshot takes its place, so that the loss of that snapshot is reported.
-func (l *Log) unmarkPlain() error {
-	if l.alone.points == nil {
-		return nil
-	}
-	return logdir.UnmarkPlain(l.o.FS, l.o.Dir)
-}
-
 // checkParent returns an error if the directory is a partition of a store, and must be left to that store.
 func (o *Options) checkParent() error {
 	parent, err := logdir.FindParent(o.FS, o.Dir)

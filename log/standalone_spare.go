@@ -10,15 +10,14 @@ import (
 // This file uses the space that a log which stores its own points reserves for a full disk; see logdir.Spare.
 // Recovery gets all of that space, and a pass that raises the log start gets it when a step finds no other.
 
-// openSpare is the first step of a recovery. If the caller keeps the points from now on, it frees the space for good,
-// and removes the mark of markPlain, which nothing would keep true.
+// openSpare is the first step of a recovery. If the caller keeps the points from now on, it frees the space for good.
 func (p *loader) openSpare() error {
 	l := p.log
 	switch {
 	case p.pointsFile == nil:
 		return nil
 	case p.given.keepsPoints():
-		return errors.Join(logdir.RemoveSpare(p.source.FS, l.o.Dir), logdir.UnmarkPlain(p.source.FS, l.o.Dir))
+		return logdir.RemoveSpare(p.source.FS, l.o.Dir)
 	}
 	spare, err := logdir.OpenSpare(l.alone.lock)
 	l.alone.spare.Store(spare)

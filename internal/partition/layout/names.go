@@ -51,7 +51,6 @@ const (
 	LogPoints    = "oncelog.points"
 	LogLock      = "oncelog.lock"
 	LogSpare     = "oncelog.spare"
-	LogPlain     = "oncelog.plain"
 )
 
 // The fixed parts of other names.

@@ -6,7 +6,6 @@
 //	oncelog.lock     locked by the one writer, and removed when that writer closes the log
 //	oncelog.points   the log start, the recovery point and the high watermark
 //	oncelog.spare    space for a full disk, only on a file system that copies on write
-//	oncelog.plain    an empty file that takes the place of an empty producer snapshot on a full disk
 //
 // Kafka and earlier releases ignore these files.
 //

@@ -67,12 +67,6 @@ func (s *Source) AddOwnPoints() (*logdir.PointsFile, error) {
 	return file, nil
 }
 
-// BeginsPlain reports whether a log on its own has recorded that it needs no producer snapshot for the batches
-// before its first segment.
-func (s *Source) BeginsPlain() bool {
-	return s.hasOwnStart && logdir.IsPlain(s.FS, s.Dir)
-}
-
 // noteOwnWriter records who wrote the segments above the recovery point. A log on its own leaves no gap between
 // two segments, so a gap there follows records that a power loss has taken.
 func (s *Source) noteOwnWriter(own logdir.Points) {

@@ -184,7 +184,7 @@ func (v *verifier) concludeSnapshots(end int64) {
 	newest, first := v.replay.newest, v.first()
 	switch {
 	case v.memory != nil || end == 0:
-	case newest < 0 && first > 0 && (v.replay.removed || v.src.BeginsPlain()):
+	case newest < 0 && first > 0 && v.replay.removed:
 	case newest < 0 && first > 0:
 		v.addFinding(finding(storage.SeverityDamage, storage.FindingSnapshot, v.src.Dir, -1, end,
 			fmt.Sprintf("there is no usable snapshot and the log before offset %d is gone: sequences and epochs of its producers are lost", first)))
