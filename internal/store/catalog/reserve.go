@@ -286,8 +286,12 @@ func (r *reserve) park() error {
 	if r == nil {
 		return nil
 	}
-	hook.GiveBack(r.logs)
-	r.Regain()
+	// Giving space back truncates segments before they are synced. On a failing disk, XFS would then keep the error of
+	// their write-back for the first sync of the next start, which would refuse the partitions.
+	if r.room.IsShort() {
+		hook.GiveBack(r.logs)
+		r.Regain()
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.isParked = true
