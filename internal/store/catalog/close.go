@@ -94,6 +94,7 @@ func (s *shutdown) run(ctx context.Context) error {
 	c.tasks.all().Stop() // A caller of Work may be running one.
 	c.cleaner.Wait()
 	parked := c.reserve.park()
+	nearlyFull := c.reserve.isNearlyFull(c.o.JournalBytes) // It is measured before the journal's space becomes free.
 	doubt := s.endChanges(ctx)
 	list := c.all()
 	settled := c.member.drained(ctx, s.flushJournal(ctx, list))
@@ -124,11 +125,17 @@ func (s *shutdown) run(ctx context.Context) error {
 	if whole && err == nil {
 		err = wal.RemoveRescue(c.fs, c.dir)
 	}
-	err = errors.Join(err, c.reserve.close(lacksFiles || vfs.IsFull(err)))
+	keepsReserve := nearlyFull || lacksFiles || vfs.IsFull(err)
+	if !keepsReserve {
+		err = errors.Join(err, c.reserve.close())
+	}
 	if whole && err == nil && !c.member.isReplaying() {
 		if e := s.markClean(); e != nil {
 			err = fmt.Errorf("write the clean mark of %s: %w", c.dir, e)
 		}
+	}
+	if keepsReserve {
+		c.reserve.keep()
 	}
 	return errors.Join(err, c.lock.Release())
 }

@@ -62,7 +62,7 @@ type reserve struct {
 
 	mu       sync.Mutex // held over I/O on the file; only leaves are taken with it
 	size     int64
-	held     int64 // bytes of size that are still reserved: all, half or none
+	held     int64 // bytes of size that are still reserved
 	isParked bool  // The file has the name parkedReserveFile, and is not regained.
 	// On a file system that copies on write, recovery needs new blocks for what the journal
 	// has. This part is given up only to recovery.
@@ -127,7 +127,7 @@ func (r *reserve) GiveUp() bool {
 	return gave || (r.shed != nil && r.shed())
 }
 
-// GiveHalf gives up at most half. It is for the journal, whose checkpoints may take more space
+// GiveHalf gives up all but half. It is for the journal, whose checkpoints may take more space
 // than they free.
 func (r *reserve) GiveHalf() bool {
 	if hook.GiveBack(r.logs) {
@@ -138,7 +138,7 @@ func (r *reserve) GiveHalf() bool {
 	return r.giveHalf()
 }
 
-func (r *reserve) giveHalf() bool { return r.IsWhole() && r.give(r.size/2) }
+func (r *reserve) giveHalf() bool { return r.held > r.size/2 && r.give(r.held-r.size/2) }
 func (r *reserve) giveRest() bool { return r.held > 0 && r.give(r.held) }
 
 // give releases n bytes, begins a shortage, and reports whether it did. The caller holds mu.
@@ -306,28 +306,46 @@ func (r *reserve) park() error {
 	return err
 }
 
-// close is the last step of stopping. It removes the file, unless the disk is full. Then the next start needs the
-// space, which another program could take meanwhile.
-func (r *reserve) close(isFull bool) error {
+// isNearlyFull reports whether the disk lacks space for another reserve and a journal. Whatever has filled it may
+// then take the reserve's space before the next start. It returns false in a read-only store.
+func (r *reserve) isNearlyFull(journalBytes int64) bool {
+	if r == nil {
+		return false
+	}
+	free, _ := vfs.Space(r.fs, r.dir)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !isFull {
-		return r.remove()
+	return free >= 0 && free < r.size+journalBytes
+}
+
+// close removes the file when the store stops on a disk that has space.
+func (r *reserve) close() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.remove()
+}
+
+// keep reserves as much as fits, so that another program cannot take it. The store calls it when it stops on a disk
+// that is full or nearly so, and after a start that has used a little of the reserve.
+func (r *reserve) keep() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.lacksBytes() || r.make() == nil {
+		return
 	}
-	if r.lacksBytes() {
-		_ = r.make() // After an error the file is as it was.
+	if place, err := r.fs.Place(r.dir); err != nil || place.Copies { // There, every sync needs free space.
+		return
 	}
-	return nil
+	const block = 4 << 10
+	_ = r.file.Grow(r.size, r.size/2, block) // The file keeps the steps that have succeeded.
+	r.setHeld(min(r.file.Size(), r.size))
 }
 
 // advice returns what to do about a store that has no space to start.
 func (r *reserve) advice(journalBytes int64) string {
 	r.mu.Lock()
-	need := r.size
+	need := r.size + journalBytes // Recovery may have to write all of the journal's records to their segments.
 	r.mu.Unlock()
-	if place, err := r.fs.Place(r.dir); err == nil && place.Copies {
-		need += journalBytes
-	}
 	const mib = 1 << 20
 	return fmt.Sprintf(". Free at least %d MiB outside the data directory, or enlarge the disk. Do not delete any .log file, "+
 		"checkpoint or oncelog.* file, because the acknowledged records depend on them. Once the store runs, it can delete topics", (need+mib-1)/mib)

@@ -90,7 +90,11 @@ func (s *startup) recover() error {
 	c.reserve.Regain()
 	c.deferred.catchUp(func(l *log.Log) bool { return !own(l).Behind() })
 	c.deferred.update()
-	return errors.Join(c.boot.update(c.manifest), c.member.start())
+	err := errors.Join(c.boot.update(c.manifest), c.member.start())
+	if c.member == nil { // A node still has to apply its Raft log, which cannot use the reserve.
+		c.reserve.keep()
+	}
+	return err
 }
 
 // removeMark removes the clean mark, after it has recorded what the mark proves of the refused partitions.

@@ -46,6 +46,27 @@ func TestFullDisk_StartRemovesDerivedFiles(t *testing.T) {
 	check(s.Close(t.Context()))
 }
 
+// Another program has filled the disk, and takes every block that the store frees when it stops.
+func TestFullDisk_StopKeepsReserveFromOtherProgram(t *testing.T) {
+	for _, o := range []oncelog.Options{{}, {Direct: true}, {Durability: oncelog.DurabilityOS}} {
+		s := withBatches(t, o, 3, 2)
+		check(s.CreateTopic(t.Context(), "other", oncelog.TopicConfig{}))
+		for restart := range 4 {
+			s.mem.SetCapacity(s.mem.Used())
+			check(s.Close(t.Context()))
+			s.Store = nil
+			s.mem.SetCapacity(s.mem.Used())
+			if _, err := s.mem.Stat("data/oncelog.reserve.tmp"); err != nil {
+				t.Fatalf("stop %d with Direct %t has not kept the reserve: %v", restart, o.Direct, err)
+			}
+			check(s.open(t.Context()))
+		}
+		s.mem.SetCapacity(s.mem.Used())
+		check(s.DeleteTopic(t.Context(), "t"))
+		check(s.Close(t.Context()))
+	}
+}
+
 func TestFullDisk_StartSaysHowMuchToFree(t *testing.T) {
 	s := withBatches(t, oncelog.Options{}, 40, 2)
 	s.leave()
