@@ -22,6 +22,10 @@ func init() {
 		}
 		return s.catalog.FS()
 	}
+	hook.InMemory = func(store any) bool {
+		_, inMemory := store.(*Store).options.FS.(*MemFS)
+		return inMemory
+	}
 	hook.CheckTopic = func(store any, name string, config any) error {
 		s, c := store.(*Store), catalog.TopicConfig(config.(TopicConfig))
 		return cmp.Or(s.checkTiered(name, &c), s.catalog.CheckConfig(name, c))

@@ -103,7 +103,8 @@ func Start(dir string, o Options) (*Broker, error) {
 	saveKeysIn(listeners, o.Store.FS, dir)
 	if o.Cluster != nil {
 		b, err := serve(listeners, o, func(b *Broker) error {
-			b.spool = o.newSpool(cmp.Or(o.Store.FS, vfs.Machine()), dir)
+			_, inMemory := o.Store.FS.(*oncelog.MemFS)
+			b.spool = o.newSpool(cmp.Or(o.Store.FS, vfs.Machine()), dir, inMemory)
 			return b.join(dir)
 		})
 		if err != nil {
@@ -151,7 +152,7 @@ func New(store *oncelog.Store, o Options) (*Broker, error) {
 // alone returns the function that gives a broker without a cluster its role.
 func alone(store *oncelog.Store) func(*Broker) error {
 	return func(b *Broker) error {
-		b.spool = b.options.newSpool(hook.StoreFS(store), store.Dir())
+		b.spool = b.options.newSpool(hook.StoreFS(store), store.Dir(), hook.InMemory(store))
 		r, err := b.lead(b.stopping, store)
 		b.present.Store(r)
 		return err

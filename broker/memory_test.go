@@ -5,7 +5,6 @@ import (
 	"io"
 	"net"
 	"runtime"
-	"slices"
 	"testing"
 	"time"
 
@@ -61,16 +60,15 @@ func TestMemory_HalfFrames(t *testing.T) {
 	if took := time.Since(began); took > 5*time.Second {
 		t.Errorf("others waited %v", took)
 	}
-	isClosed := func(c net.Conn) bool {
-		c.SetReadDeadline(time.Now().Add(10 * time.Millisecond))
-		_, err := c.Read(make([]byte, 1))
-		return !isTimeout(err)
-	}
-	// The others may have been served before the broker's patience has ended.
-	for deadline := time.Now().Add(20 * time.Second); !slices.ContainsFunc(half, isClosed); {
-		if time.Now().After(deadline) {
-			t.Fatal("no half request was given up")
+	open := 0
+	for _, c := range half {
+		c.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
+		if _, err := c.Read(make([]byte, 1)); isTimeout(err) {
+			open++
 		}
+	}
+	if open == len(half) {
+		t.Error("no half request was given up")
 	}
 	if used := b.account.Used(); used > 6*size { // with one request beyond the limit
 		t.Errorf("%d bytes are used, %d are the limit", used, 4*size)

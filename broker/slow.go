@@ -32,11 +32,11 @@ const (
 const spoolBytesMax = 16 << 30
 
 // newSpool returns the spool of a data directory. fsys is nil if nothing may be written there.
-func (o *Options) newSpool(fsys oncelog.FS, dir string) *spool.Spool {
-	switch fsys.(type) {
-	case nil:
+func (o *Options) newSpool(fsys oncelog.FS, dir string, inMemory bool) *spool.Spool {
+	switch {
+	case fsys == nil:
 		return spool.New(nil, dir, 0)
-	case *oncelog.MemFS:
+	case inMemory:
 		return spool.New(fsys, dir, int64(o.MemoryMax))
 	}
 	return spool.New(fsys, dir, spoolBytesMax)

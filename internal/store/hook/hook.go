@@ -60,6 +60,9 @@ var StoreLog func(store any, tp storage.TopicPartition) (*log.Log, error)
 // StoreFS returns the file system of an *oncelog.Store, or nil if the store is read-only.
 var StoreFS func(store any) storage.FS
 
+// InMemory reports whether the options of an *oncelog.Store have a MemFS, which the result of StoreFS hides.
+var InMemory func(store any) bool
+
 // CheckTopic returns the error that an *oncelog.Store would return for giving an oncelog.TopicConfig to an
 // existing or new topic. It changes nothing.
 var CheckTopic func(store any, name string, config any) error
