@@ -191,8 +191,8 @@ func TestSettings_NodesReportThoseThatDiffer(t *testing.T) {
 		w.configure = func(o *node.Options) {
 			o.Store.Kafka = &oncelog.KafkaOptions{Defaults: map[string]string{"segment.ms": "1000"}}
 			switch o.Node {
-			case 2: // the defaults, written out
-				o.Store.Kafka.Defaults, o.Store.OffsetsRetention = map[string]string{"retention.ms": "604800000"}, 7*day
+			case 2: // the default, written out
+				o.Store.Kafka.Defaults = map[string]string{"retention.ms": "604800000"}
 			case 3:
 				o.Store.Kafka.Defaults, o.Store.OffsetsRetention = map[string]string{"retention.ms": "1000"}, time.Hour
 			}
@@ -200,7 +200,7 @@ func TestSettings_NodesReportThoseThatDiffer(t *testing.T) {
 		w.found(3)
 		w.sleep(5 * time.Second)
 		want := []string{`the setting log.retention.ms is "604800000" on node 1 and "1000" on node 3`,
-			`the setting offsets.retention.minutes is "10080" on node 1 and "60" on node 3`}
+			`the setting offsets.retention.minutes is "unlimited" on node 1 and "60" on node 3`}
 		first := w.machines[0]
 		if got := first.process.node.Status().Disagreements; !slices.EqualFunc(got, want, strings.HasPrefix) || !first.saw(node.EventDisagreement, want[0]) {
 			w.fail("node 1 reports %q, want %q", got, want)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -29,6 +30,7 @@ type hungBed struct {
 	twoPhase    *oncelog.Txn      // ongoing, and can be prepared
 	heir        *oncelog.Producer // has taken over the transaction with the id prepared
 	prepared    oncelog.PreparedID
+	alone       *log.Log // a log without a store on the same device; nil unless the call needs it
 	reader      *oncelog.Reader
 	queue       *oncelog.Queue
 	held        []*oncelog.Delivery // the first two are accepted in transaction and twoPhase
@@ -38,6 +40,8 @@ type hungBed struct {
 	hang   chan struct{} // after it is closed, every write and sync waits for resume
 	inside chan struct{} // receives a token from each waiting operation
 	resume chan struct{}
+
+	aloneHangs chan struct{} // receives a token when an operation of the log alone waits
 }
 
 func newHungBed(t *testing.T) *hungBed {
@@ -46,6 +50,7 @@ func newHungBed(t *testing.T) *hungBed {
 		tier.Bucket = membucket.New()
 	}
 	b := &hungBed{at: oncelog.TopicPartition{Topic: "a"}, hang: make(chan struct{}), inside: make(chan struct{}, 100), resume: make(chan struct{})}
+	b.aloneHangs = make(chan struct{}, 100)
 	fsys := faultfs.New(oncelog.NewMemFS(), faultfs.Plan{Hook: func(op faultfs.Op) error {
 		select {
 		case <-b.hang:
@@ -54,8 +59,12 @@ func newHungBed(t *testing.T) *hungBed {
 		}
 		switch op.Kind {
 		case faultfs.Sync, faultfs.SyncDir, faultfs.Write:
+			waiting := b.inside
+			if strings.HasPrefix(op.Name, "alone") {
+				waiting = b.aloneHangs
+			}
 			select {
-			case b.inside <- struct{}{}:
+			case waiting <- struct{}{}:
 			case <-b.resume:
 			}
 			<-b.resume
@@ -94,6 +103,11 @@ func newHungBed(t *testing.T) *hungBed {
 	b.held = must(b.queue.Poll(ctx, 100))
 	check(errors.Join(b.transaction.Accept(ctx, b.held[0]), b.twoPhase.Accept(ctx, b.held[1])))
 	b.next = b.log.Frontiers().LogEnd
+	if slices.ContainsFunc([]string{"AppendRecords", "Reset", "Rewind"}, func(call string) bool { return strings.Contains(t.Name(), "Log."+call) }) {
+		b.alone = must(log.Open("alone", log.Options{FS: fsys}))
+		t.Cleanup(func() { _, _ = b.alone.Close(ctx) }) // The call may still be running.
+		must(b.alone.AppendRecords(ctx, make([]batch.DraftRecord, 2), log.AppendOptions{}))
+	}
 	return b
 }
 
@@ -336,6 +350,18 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 	"Log.AppendMarker": func(ctx context.Context, b *hungBed) {
 		_, _ = b.log.AppendMarker(ctx, batch.Marker{Producer: b.transactor.ID()}, log.MarkerOptions{})
 	},
+	"Log.AppendRecords": func(_ context.Context, b *hungBed) {
+		// Its own write cannot be cancelled, as with Append. Its wait for another append can.
+		go func() {
+			_, _ = b.alone.AppendRecords(context.Background(), make([]batch.DraftRecord, 1), log.AppendOptions{})
+		}()
+		<-b.aloneHangs
+		ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
+		defer cancel()
+		_, _ = b.alone.AppendRecords(ctx, make([]batch.DraftRecord, 1), log.AppendOptions{})
+	},
+	"Log.Reset":  func(ctx context.Context, b *hungBed) { _ = b.alone.Reset(ctx, 10) },
+	"Log.Rewind": func(ctx context.Context, b *hungBed) { _ = b.alone.Rewind(ctx, 1) },
 	"Log.AppendReplica": func(ctx context.Context, b *hungBed) {
 		raw := recordsOf(batch.Plain, "x")
 		raw.Stamp(b.next, 0)
