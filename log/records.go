@@ -99,7 +99,7 @@ func whyRefused(d batch.Draft, rules batch.Rules) error {
 }
 
 // encodeRecords writes the batches of records that measureRecords has accepted into dst. It uses r.header for each
-// of them in turn.
+// of them, one after the other.
 func (r *request) encodeRecords(dst []byte, records []batch.DraftRecord, rules *batch.Rules) {
 	for i := range records {
 		d := draftOf(records, i)
