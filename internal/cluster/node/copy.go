@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/oncelog/oncelog"
@@ -36,9 +37,10 @@ func (n *Node) serveCopy(raw *stream, r request) error {
 		extra = n.pace.begin(r.From)
 		defer n.pace.end(r.From, extra)
 	}
-	err := s.writeJSON(reply{})
+	err := s.writeJSON(reply{Beats: true})
 	for question := []byte(nil); err == nil; {
-		if question, err = s.read(question, replica.RequestBytesMax); err == nil {
+		question, err = s.read(question, replica.RequestBytesMax)
+		if err == nil && len(question) > 0 {
 			leave := n.tasks.alone()
 			answer := source.Answer(o.ctx, question)
 			leave()
@@ -68,31 +70,62 @@ func (n *Node) writePaced(ctx context.Context, s *stream, extra *allowance, b []
 	return nil
 }
 
-// asPeer returns the calls of a copy on a stream. got is called with the size of each answer.
-func (s *stream) asPeer(got func(bytes int)) replica.Peer {
+// asPeer asks for a copy, and returns its calls on a stream.
+//
+// The source drops a target from which it hears nothing for protocol.StreamTimeout, because the copy keeps its files.
+// The target may work for any time between two requests, so it sends empty frames until the stream is closed.
+func (s *stream) asPeer(t tasks, r request) (replica.Peer, error) {
+	head, err := s.begin(r)
+	if err != nil {
+		return nil, err
+	}
+	var writing sync.Mutex
+	write := func(frame []byte) error {
+		writing.Lock()
+		defer writing.Unlock()
+		return s.write(frame)
+	}
+	t.start(func() { // ends with the stream
+		for head.Beats && t.sleep(s.life, idleTime) {
+			if write(nil) != nil { // the next request gets an error too
+				return
+			}
+		}
+	})
 	return func(_ context.Context, question []byte) ([]byte, error) {
-		if err := s.write(question); err != nil {
+		if err := write(question); err != nil {
 			return nil, err
 		}
-		answer, err := s.read(nil, replica.AnswerBytesMax)
-		got(len(answer))
-		return answer, err
-	}
+		return s.read(nil, replica.AnswerBytesMax)
+	}, nil
 }
 
 // Backup copies the store of the node at an address into a new directory, as a plain store. It has all
 // that was acknowledged before the call.
 func Backup(ctx context.Context, d protocol.Dialer, address, dir string, o oncelog.Options) error {
-	raw, err := d.Dial(ctx, address)
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrUnreachable, err)
+	ctx, hangUp := context.WithCancel(ctx)
+	defer hangUp()
+	var s *stream
+	var peer replica.Peer // nil: the next request needs a new stream
+	ask := func(_ context.Context, question []byte) ([]byte, error) {
+		if peer == nil {
+			raw, err := d.Dial(ctx, address)
+			if err != nil {
+				return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
+			}
+			s = watch(ctx, tasks{}, raw)
+			if peer, err = s.asPeer(tasks{}, request{Kind: kindBackup, From: -1}); err != nil {
+				return nil, err
+			}
+		}
+		answer, err := peer(ctx, question)
+		if err != nil {
+			s.close()
+			peer = nil
+		}
+		return answer, err
 	}
-	s := watch(ctx, tasks{}, raw)
-	defer s.close()
-	if _, err = s.begin(request{Kind: kindBackup, From: -1}); err == nil {
-		err = replica.Backup(ctx, s.asPeer(func(int) {}), dir, o)
-	}
-	if err != nil {
+	if err := replica.Backup(ctx, ask, dir, o); err != nil {
 		return fmt.Errorf("back up the node at %s: %w", address, cmp.Or(ctx.Err(), err))
 	}
 	return nil
@@ -160,16 +193,19 @@ func (k *keeper) pullFrom(node int32, index uint64, got func(int), do func(conte
 		return err
 	}
 	defer s.close()
-	if _, err := s.begin(k.signed(request{Kind: kindCopy, Index: index})); err != nil {
+	s.Stream = countedStream{s.Stream, &k.received}
+	peer, err := s.asPeer(k.tasks, k.signed(request{Kind: kindCopy, Index: index}))
+	if err != nil {
 		return err
 	}
-	s.Stream = countedStream{s.Stream, &k.received}
-	peer, leave := s.asPeer(got), k.tasks.alone()
+	leave := k.tasks.alone()
 	defer func() { leave() }()
 	return do(k.keeping, func(ctx context.Context, question []byte) ([]byte, error) {
 		leave() // the store holds no lock while it waits, and the source may need an answer of this node first
 		defer func() { leave = k.tasks.alone() }()
-		return peer(ctx, question)
+		answer, err := peer(ctx, question)
+		got(len(answer))
+		return answer, err
 	})
 }
 

@@ -106,6 +106,24 @@ func atLeader(t testing.TB, nodes []*Node, f func(*oncelog.Store) error) {
 	})
 }
 
+// breakingDialer breaks its first stream in the middle of the records.
+type breakingDialer struct {
+	protocol.Dialer
+	hasDialled bool
+}
+
+func (d *breakingDialer) Dial(ctx context.Context, address string) (protocol.Stream, error) {
+	s, err := d.Dialer.Dial(ctx, address)
+	if err != nil || d.hasDialled {
+		return s, err
+	}
+	d.hasDialled = true
+	return struct {
+		io.Reader
+		io.WriteCloser
+	}{io.LimitReader(s, 3<<20), s}, nil
+}
+
 func TestNode_WritesWhileLeadMovesAndBackup(t *testing.T) {
 	ctx, nodes := t.Context(), start(t, 3)
 	atLeader(t, nodes, func(s *oncelog.Store) error {
@@ -141,7 +159,7 @@ func TestNode_WritesWhileLeadMovesAndBackup(t *testing.T) {
 	var o oncelog.Options
 	retry(t, func() error {
 		o.FS = oncelog.NewMemFS()
-		return Backup(ctx, d, nodes[1].o.Peers[1], "backup", o)
+		return Backup(ctx, &breakingDialer{Dialer: d}, nodes[1].o.Peers[1], "backup", o)
 	})
 	s, err := oncelog.Open("backup", o)
 	must(t, err)

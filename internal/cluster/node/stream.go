@@ -15,7 +15,7 @@ import (
 
 // A stream has frames of a length of four bytes and that many bytes. The first frame is a request, and
 // the first one back a reply. A call has one more frame after each of them. In a copy, requests and
-// answers of package replica follow.
+// answers of package replica follow, and the target sends empty frames between them; see asPeer.
 
 // request is the first frame of a stream.
 type request struct {
@@ -45,7 +45,8 @@ type reply struct {
 	Error string `json:"error,omitempty"`
 	Is    string `json:"is,omitempty"` // the text of the one of knownErrors that it wraps
 	Level int    `json:"level,omitempty"`
-	More  bool   `json:"more,omitempty"` // the stream takes further calls; older versions close it
+	More  bool   `json:"more,omitempty"`  // the stream takes further calls; older versions close it
+	Beats bool   `json:"beats,omitempty"` // the source of a copy takes empty frames, which releases up to 0.6.0 do not
 }
 
 var knownErrors = []error{errNotNow, ErrNoLeader, ErrRefused, ErrUnknownNode, ErrDuplicateNode}
@@ -83,6 +84,7 @@ func (r reply) err() error {
 // stream is a protocol.Stream that is closed when a context ends.
 type stream struct {
 	protocol.Stream
+	life  context.Context // ends when the stream is closed
 	close context.CancelFunc
 }
 
@@ -92,7 +94,7 @@ func watch(ctx context.Context, t tasks, s protocol.Stream) *stream {
 		t.wait(ctx, nil, never)
 		_ = s.Close() // all that counts was answered
 	})
-	return &stream{s, cancel}
+	return &stream{s, ctx, cancel}
 }
 
 // dial opens a stream to a member. It is closed when the member is not alive any more.

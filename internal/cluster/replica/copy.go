@@ -67,8 +67,12 @@ func (r *Replica) HasUnopened() bool { return r.member.HasUnopened() }
 // Restored returns how many batches Heal has restored in place since Open.
 func (r *Replica) Restored() int64 { return r.healer.Restored() }
 
+// backupAttempts limits how often a backup continues after its source has failed.
+const backupAttempts = 10
+
 // Backup copies what a source has into a new directory, as a plain store. It is written as
-// Store.Snapshot writes one.
+// Store.Snapshot writes one. If the source fails and then answers again, as after a change of the leader, the
+// backup keeps what it has, and continues to a later instant.
 //
 // Errors: oncelog.ErrSnapshotTarget; ErrDamaged if the source is; those of Copy.
 func Backup(ctx context.Context, p Peer, dir string, o oncelog.Options) error {
@@ -92,7 +96,13 @@ func Backup(ctx context.Context, p Peer, dir string, o oncelog.Options) error {
 		if err != nil {
 			return err
 		}
-		_, err = r.Copy(ctx, p)
+		_, err = r.member.CopyAsBackup(ctx, p)
+		for attempts := 1; errors.Is(err, catalog.ErrSourceFailed) && attempts < backupAttempts; attempts++ {
+			if _, silent := p.Cluster(ctx); silent != nil {
+				break
+			}
+			_, err = r.member.CopyAsBackup(ctx, p)
+		}
 		if damaged := r.Damaged(); err == nil && len(damaged) > 0 {
 			err = fmt.Errorf("%w: %d partitions of the source are damaged, such as %s; back up another node", ErrDamaged, len(damaged), damaged[0])
 		}

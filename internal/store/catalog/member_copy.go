@@ -24,6 +24,8 @@ var (
 	ErrBehind = errors.New("catalog: the source of the copy is behind")
 	// ErrFull: the disk of the target had no space.
 	ErrFull = errors.New("catalog: the disk has no space for the copy")
+	// ErrSourceFailed: the source, or the connection to it, has ended a copy.
+	ErrSourceFailed = errors.New("the source has failed")
 	// ErrOtherCluster: a directory or a source belongs to another cluster.
 	ErrOtherCluster = errors.New("catalog: another cluster")
 )
@@ -38,7 +40,15 @@ type target struct {
 	buffer   []byte            // for batches
 	cause    error             // with which it has ended the member, or nil
 
+	copyMode
+	deleted []*partition // whose topics the source has deleted before they were complete
+	isLast  bool         // no further plan follows
+}
+
+// copyMode has the differences between the kinds of copies.
+type copyMode struct {
 	mayBeEarlier bool // see CopyEarlier
+	isBackup     bool // see CopyAsBackup
 }
 
 // fail is Member.fail, and keeps the cause that the returned error hides.
@@ -88,27 +98,45 @@ func (m *Member) newTarget(ctx context.Context, peer Peer) (t *target, err error
 // Copy gives a follower all that a source has applied, and returns the index of its last entry. A
 // partition that is damaged there, and that the follower lacks a part of, is damaged here afterwards.
 // After an error what was copied is kept.
+//
+// If the source deletes a topic before its records have arrived, the copy continues to a later instant, at which the
+// topic is gone. That happens plansMax times at most, because topics may come and go all the time. After that such a
+// partition counts as damaged, until the entry that deletes it is applied.
 func (m *Member) Copy(ctx context.Context, peer Peer) (index uint64, err error) {
-	return m.copyFrom(ctx, peer, false)
+	return m.copyFrom(ctx, peer, copyMode{})
+}
+
+// plansMax limits the instants that one copy tries to reach.
+const plansMax = 4
+
+// CopyAsBackup is Copy for a member that will apply no entries. It leaves out the topics that the source has deleted
+// during the last plan, as a snapshot does.
+func (m *Member) CopyAsBackup(ctx context.Context, peer Peer) (index uint64, err error) {
+	return m.copyFrom(ctx, peer, copyMode{isBackup: true})
 }
 
 // CopyEarlier is Copy, and also accepts a source that has not reached the member's goal. The member then keeps that
 // goal until entries lead to it, and has no rollback point meanwhile.
 func (m *Member) CopyEarlier(ctx context.Context, peer Peer) (index uint64, err error) {
-	return m.copyFrom(ctx, peer, true)
+	return m.copyFrom(ctx, peer, copyMode{mayBeEarlier: true})
 }
 
-func (m *Member) copyFrom(ctx context.Context, peer Peer, mayBeEarlier bool) (index uint64, err error) {
-	t, err := m.newTarget(ctx, peer)
-	if err == nil {
-		t.mayBeEarlier = mayBeEarlier
-		index, err = t.copy(ctx)
-		err = t.freeIfFull(err)
+func (m *Member) copyFrom(ctx context.Context, peer Peer, mode copyMode) (index uint64, err error) {
+	for plans := 1; ; plans++ {
+		t, err := m.newTarget(ctx, peer)
+		if err == nil {
+			t.copyMode = mode
+			t.isLast = plans == plansMax
+			index, err = t.copy(ctx)
+			err = t.freeIfFull(err)
+		}
+		if err == nil {
+			return index, nil
+		}
+		if !errors.Is(err, errSourceDeleted) {
+			return 0, fmt.Errorf("copy to %s: %w", m.c.dir, err)
+		}
 	}
-	if err != nil {
-		return 0, fmt.Errorf("copy to %s: %w", m.c.dir, err)
-	}
-	return index, nil
 }
 
 func (t *target) copy(ctx context.Context) (index uint64, err error) {
@@ -124,6 +152,12 @@ func (t *target) copy(ctx context.Context) (index uint64, err error) {
 		}
 	}
 	if err := t.each(func(i int, p *partition) error { return t.catchUp(ctx, i, p) }); err != nil {
+		return 0, err
+	}
+	if len(t.deleted) > 0 && !t.isLast {
+		return 0, errSourceDeleted
+	}
+	if err := t.giveUpDeleted(); err != nil {
 		return 0, err
 	}
 	if err := t.arrive(ctx); err != nil {
@@ -195,6 +229,23 @@ func (t *target) checkNotAhead(i int, p *partition) error {
 	if f.LogEnd > planned.End || f.LogStart > planned.Start {
 		return fmt.Errorf("%w: its log starts at %d and ends at %d, and that of this node at %d and %d",
 			ErrBehind, planned.Start, planned.End, f.LogStart, f.LogEnd)
+	}
+	return nil
+}
+
+// giveUpDeleted ends the copy of the partitions that the source has deleted.
+func (t *target) giveUpDeleted() error {
+	t.c.changeMu.Lock()
+	defer t.c.changeMu.Unlock()
+	for _, p := range t.deleted {
+		_, exists := t.c.manifest.Find(p.Topic)
+		if !t.isBackup {
+			t.leaveBehind(p, errSourceDeleted)
+		} else if exists { // The deletion is a change after the plan, so the goal counts as reached.
+			if err := t.applier.applyChange(&datadir.Change{Drop: p.Topic}, t.manifest.Membership.Index+1); err != nil {
+				return t.fail(err)
+			}
+		}
 	}
 	return nil
 }
@@ -371,6 +422,10 @@ func (t *target) catchUp(ctx context.Context, i int, p *partition) error {
 		if err = t.appendBatches(ctx, i, p); errors.Is(err, quorum.ErrNotAsAppended) {
 			err = t.replace(ctx, i, p, nil)
 		}
+	}
+	if errors.Is(err, errSourceDeleted) {
+		t.deleted = append(t.deleted, p)
+		return nil
 	}
 	if errors.Is(err, errSourceDamaged) { // it may lack entries, and another node must give them
 		t.c.changeMu.Lock()

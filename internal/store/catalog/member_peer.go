@@ -19,6 +19,9 @@ type Peer func(ctx context.Context, request []byte) (answer []byte, err error)
 // errSourceDamaged: the source cannot give what was asked for.
 var errSourceDamaged = fmt.Errorf("%w, and the source is damaged too", ErrDamaged)
 
+// errSourceDeleted: the source has deleted the topic since it made the plan.
+var errSourceDeleted = fmt.Errorf("%w, and the source has deleted its topic meanwhile", ErrDamaged)
+
 // errBadAnswer: the source breaks the rules of a copy.
 var errBadAnswer = errors.New("the source's answer is malformed")
 
@@ -57,7 +60,7 @@ func (s *stream) fetch() ([]byte, error) {
 	s.request = append([]byte{copyVersion, askMore}, s.request[2:]...)
 	switch {
 	case err != nil: // wrapped, because io.EOF would end the stream
-		return nil, fmt.Errorf("ask the source: %w", err)
+		return nil, fmt.Errorf("%w: %w", ErrSourceFailed, err)
 	case len(answer) == 0 || len(answer) == 1 && answer[0] == answerMore:
 		return nil, errBadAnswer
 	case answer[0] == answerMore:
@@ -68,8 +71,10 @@ func (s *stream) fetch() ([]byte, error) {
 		return nil, quorum.ErrNotAsAppended
 	case answer[0] == answerDamaged:
 		return nil, fmt.Errorf("%w: %.2000q", errSourceDamaged, answer[1:])
+	case answer[0] == answerDeleted:
+		return nil, errSourceDeleted
 	}
-	return nil, fmt.Errorf("the source has failed: %.2000q", answer[1:])
+	return nil, fmt.Errorf("%w: %.2000q", ErrSourceFailed, answer[1:])
 }
 
 // Cluster returns the id of the source's cluster.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/quorum"
+	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/log"
 )
@@ -52,6 +53,7 @@ const (
 	answerFailed
 	answerDamaged // the source cannot give this
 	answerFiles   // ask for the files instead
+	answerDeleted // the topic is gone; releases up to 0.6.0 take this for answerFailed
 )
 
 // plan is the state of a source at one instant.
@@ -76,7 +78,7 @@ type plannedPartition struct {
 }
 
 // Source answers the requests of one target. From a plan until Close, the partitions that the target
-// has not passed keep their files.
+// has not passed keep their files, unless their topic is deleted.
 type Source struct {
 	m *Member
 
@@ -137,6 +139,8 @@ func (s *Source) Answer(ctx context.Context, request []byte) []byte {
 	case err == nil:
 		s.answers[0] = answerEnd
 		return s.answers
+	case errors.Is(err, errSourceDeleted):
+		state = answerDeleted
 	case errors.Is(err, quorum.ErrNotAsAppended):
 		state = answerFiles
 	case errors.Is(err, ErrDamaged):
@@ -217,6 +221,9 @@ func (s *Source) send(p *partition, c *log.Copy, kind byte, from int64, write fu
 			}
 			return write(piece)
 		})
+	}
+	if err != nil && s.m.c.byKey(wal.Key{Topic: p.log.TopicID(), Partition: p.Index}) == nil {
+		return errSourceDeleted
 	}
 	if isDamage(err) && s.m.c.current(p) {
 		s.m.ReadFailed(p.Partition, err)

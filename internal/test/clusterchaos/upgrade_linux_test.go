@@ -1,6 +1,9 @@
 package clusterchaos
 
 import (
+	"fmt"
+	"os"
+	"os/exec"
 	"syscall"
 	"testing"
 	"time"
@@ -34,6 +37,7 @@ var upgradeSteps = []fault{
 	{"the old nodes write, close segments and compact", func(s *scene) { s.sleep(8 * time.Second); s.survive() }},
 	{"upgrade node 1, which leads", func(s *scene) { s.lead(1); s.replace(1, syscall.SIGTERM, newVersion) }},
 	{"one new node: each leads", (*scene).leadEach},
+	{"each program backs up a node of the other one", func(s *scene) { s.backUp(2, *command); s.backUp(1, *oldCommand) }},
 	{"copy from an old node to an empty new one", func(s *scene) { s.lead(2); s.wipe(1, false) }},
 	{"one new node: kill each while it leads", (*scene).killEach},
 	{"upgrade node 2, which follows", func(s *scene) { s.lead(3); s.replace(2, syscall.SIGTERM, newVersion) }},
@@ -61,6 +65,20 @@ func (s *scene) replace(node int, signal syscall.Signal, old bool) {
 	s.survive()
 	s.start(node)
 	s.settle()
+}
+
+// backUp copies a node over the network with a program, and verifies the copy.
+func (s *scene) backUp(node int, program string) {
+	to := s.data(node) + ".backup"
+	for _, args := range [][]string{
+		{"backup", "--peer", address(portPeers, node), "--cluster-key", keyFile(s.dir), to},
+		{"verify", to},
+	} {
+		if out, err := exec.CommandContext(s.ctx, program, args...).CombinedOutput(); err != nil {
+			s.fail(fmt.Errorf("%s %v: %w\n%s", program, args, err, out))
+		}
+	}
+	s.must(os.RemoveAll(to))
 }
 
 // goBack gives a node the old program, and reads from it what the new one has stored.
