@@ -101,8 +101,10 @@ func (s *Store) openTransactions(o Options) error {
 }
 
 func (s *Store) openGroups(o Options) {
-	offsets := offsets.New(offsets.Options{Retention: o.OffsetsRetention, StateRecords: o.Transactions.StateRecords, Now: s.now, Ago: s.clock.Ago, Scan: o.ReadOnly},
-		s.catalog.StateLogs(topic.ConsumerOffsets))
+	offsets := offsets.New(offsets.Options{
+		Retention: o.OffsetsRetention, StateRecords: o.Transactions.StateRecords,
+		Now: s.now, Ago: s.clock.Ago, MayUseReserve: s.catalog.HoldsHalfOfReserve, Scan: o.ReadOnly,
+	}, s.catalog.StateLogs(topic.ConsumerOffsets))
 	s.groups = &Groups{store: s, offsets: offsets, readers: map[subscription]int{}}
 	s.openShares(o)
 }

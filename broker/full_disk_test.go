@@ -53,3 +53,28 @@ func TestProduce_FullDisk(t *testing.T) {
 		t.Error("the producer does not go on")
 	}
 }
+
+// A consumer that restarts on a full disk joins its group again, and reads all records.
+func TestGroup_JoinsOnFullDisk(t *testing.T) {
+	t.Parallel() // it waits
+	fs := oncelog.NewMemFS()
+	o := broker.Options{Store: oncelog.Options{FS: fs, JournalBytes: 1 << 20, MemoryBytes: 4 << 20}}
+	b := start(t, "data", o)
+	create(t, b, "orders", 1)
+	if err := connect(t, b).ProduceSync(t.Context(), record("orders", "first")).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	read := func(group string) {
+		t.Logf("a consumer joins the group %q", group)
+		member := connect(t, b, kgo.ConsumeTopics("orders"), kgo.ConsumerGroup(group), kgo.DisableAutoCommit())
+		consume(t, member, 1)
+		member.Close()
+	}
+	read("billing")
+	fs.SetCapacity(fs.Used())
+	stop(t, b)
+	b = start(t, "data", o)
+	fs.SetCapacity(fs.Used() + 1<<20) // The journal fits again, and nothing else.
+	read("billing")
+	read("audit")
+}

@@ -60,7 +60,7 @@ type Reserve uint8
 const (
 	// ReserveNone is for ordinary records.
 	ReserveNone Reserve = iota
-	// ReserveQuarter is for the record of a transactional id's new producer.
+	// ReserveQuarter is for the record of a transactional id's new producer, and for those of a group's members.
 	ReserveQuarter
 	// ReserveHalf is for the decision of a transaction. It leaves the other half to the markers.
 	ReserveHalf
@@ -281,6 +281,8 @@ func (l *Log) appendLocked(a *Appended, r *request, d *batch.Draft) error {
 	r.safe.Offset = r.header.NextOffset()
 	if r.reserve != ReserveNone {
 		l.reservedEnd.Store(r.safe.Offset)
+	} else { // Only a batch that has used no reserve shows that there is space again.
+		l.noSpace = false
 	}
 	l.appends++
 	return nil

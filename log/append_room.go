@@ -44,9 +44,6 @@ func (l *Log) makeRoomLocked(h *batch.Header, now int64, reserve Reserve) error 
 	if !fits && !l.active.Claim(need) {
 		return lackBlocks
 	}
-	if reserve == ReserveNone { // other batches may have used the reserve
-		l.noSpace = false
-	}
 	return nil
 }
 

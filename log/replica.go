@@ -9,6 +9,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/bufpool"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
+	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/internal/frontier"
@@ -166,6 +167,9 @@ func (l *Log) storeRunLocked(raw []byte, h batch.Header, run *replicaRun, now in
 	}
 	if err != nil {
 		return wrapOutcomeUnknown(l.fail("append to", err)) // Recovery finds the batches that are completely in the file.
+	}
+	if l.noSpace && l.shortage() == nil && l.active.Room() >= segment.MarkerReserve { // The run has used no reserve.
+		l.noSpace = false
 	}
 	l.appends++
 	return nil

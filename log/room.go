@@ -33,6 +33,14 @@ type Keeper interface {
 	Regain()
 }
 
+// halvingKeeper is the Keeper of a store, which releases its space in two halves.
+type halvingKeeper interface {
+	// IsWhole reports whether the keeper holds all of its space.
+	IsWhole() bool
+	// GiveHalf is GiveUp, but never releases the second half.
+	GiveHalf() bool
+}
+
 // Keep sets the keeper. Call it before the first log is loaded.
 func (r *Room) Keep(k Keeper) { r.keeper = k }
 
@@ -62,7 +70,7 @@ func (r *Room) isExposed() bool {
 	if !r.IsShort() {
 		return false
 	}
-	keeper, ok := r.keeper.(interface{ IsWhole() bool })
+	keeper, ok := r.keeper.(halvingKeeper)
 	return !ok || !keeper.IsWhole()
 }
 
@@ -104,7 +112,7 @@ func (l *Log) shortage() error {
 func (w *Workers) withReserve(do func() error) error {
 	for tries := 1; ; tries++ {
 		given := w.reserveReleases()
-		if err := do(); !vfs.IsFull(err) || tries == reserveTries || !w.releaseReserve(given) {
+		if err := do(); !vfs.IsFull(err) || tries == reserveTries || !w.releaseReserve(given, false) {
 			return err
 		}
 	}
@@ -123,15 +131,19 @@ func (w *Workers) reserveReleases() int64 {
 }
 
 // releaseReserve releases reserved space, unless another goroutine did so since given was read. It
-// reports whether more space is available than then.
-func (w *Workers) releaseReserve(given int64) bool {
+// reports whether more space is available than then. With keepHalf, the second half stays reserved.
+func (w *Workers) releaseReserve(given int64, keepHalf bool) bool {
 	if w == nil {
 		return false
 	}
 	if w.room.keeper == nil { // Otherwise the keeper begins with this space.
 		return w.advances.giveBack()
 	}
-	return w.reserveReleases() != given || w.room.keeper.GiveUp() || w.reserveReleases() != given
+	release := w.room.keeper.GiveUp
+	if keeper, ok := w.room.keeper.(halvingKeeper); ok && keepHalf {
+		release = keeper.GiveHalf
+	}
+	return w.reserveReleases() != given || release() || w.reserveReleases() != given
 }
 
 // reservedSpace helps a reserved append on a full disk.
@@ -143,14 +155,18 @@ type reservedSpace struct {
 
 // free frees space for another try, and reports whether that may succeed. The first time it
 // only writes the journal and the write buffer to the segments, where space is allocated
-// already. With try it does not wait for that.
-func (r *reservedSpace) free(ctx context.Context, try bool) bool {
+// already. With d.try it does not wait for that.
+//
+// Another program can take whatever is released, and deleting a topic needs half of the reserve. So that half goes
+// neither to a batch that ends no transaction, nor to a new journal, which is larger than the whole reserve.
+func (r *reservedSpace) free(ctx context.Context, d *demand) bool {
 	l := r.log
-	if r.tries == reserveTries || r.tries > 0 && !l.o.Workers.releaseReserve(r.given) {
+	keepHalf := d.reserve == ReserveQuarter || l.writer.Load() == nil
+	if r.tries == reserveTries || (r.tries > 0 && !l.o.Workers.releaseReserve(r.given, keepHalf)) {
 		return false
 	}
 	r.tries, r.given = r.tries+1, l.o.Workers.reserveReleases()
-	if !try && l.journal() != nil {
+	if !d.try && l.journal() != nil {
 		_ = l.finish(ctx, l.drainMemory) // the append is tried again, and returns the cause if it fails
 	}
 	return ctx.Err() == nil

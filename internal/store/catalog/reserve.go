@@ -372,6 +372,14 @@ func (c *Catalog) regainRoom() {
 	}
 }
 
+// HoldsHalfOfReserve reports whether the space for deleting a topic is still reserved, so that no append can take it.
+func (c *Catalog) HoldsHalfOfReserve() bool {
+	r := c.reserve
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.held >= r.size/2
+}
+
 // LacksSpace reports whether the store refuses data because its disk has run full.
 func (m *Member) LacksSpace() bool { return m.c.workers.Room().IsShort() }
 

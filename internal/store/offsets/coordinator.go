@@ -3,6 +3,7 @@ package offsets
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"hash/maphash"
 	"slices"
@@ -20,7 +21,7 @@ type GroupRecord = storage.GroupRecord
 
 // PublishRecords appends records of a group and of its members in one batch: all of them or
 // none. It does not wait until they are durable; see Commit with o.NoWait. Records are not
-// returned before that.
+// returned before that. On a full disk they may use a part of the reserve, so that groups still rebalance.
 //
 // Errors: ErrInvalidGroup if a key is not one of the group; the others of Commit.
 func (s *Store) PublishRecords(ctx context.Context, group string, records []GroupRecord) (Published, error) {
@@ -54,6 +55,10 @@ func (s *Store) PublishRecords(ctx context.Context, group string, records []Grou
 	}
 	defer p.unlockTurn()
 	done, err := p.append(ctx, l, b, log.AppendOptions{})
+	refused := errors.Is(err, log.ErrNoSpace) && !errors.Is(err, log.ErrOutcomeUnknown)
+	if refused && s.o.MayUseReserve != nil && s.o.MayUseReserve() {
+		done, err = p.append(ctx, l, b, log.AppendOptions{Reserve: log.ReserveQuarter})
+	}
 	p.recordsEnd(group).Store(l.Frontiers().LogEnd) // also if the outcome is not known
 	return done, err
 }

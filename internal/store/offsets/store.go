@@ -44,6 +44,8 @@ type Options struct {
 	// Ago returns the wall time in ms before which something is older than age. It counts
 	// running time only; see clock.Clock. nil: by Now.
 	Ago func(age time.Duration) int64
+	// MayUseReserve reports whether the records of members may use the reserve of a full disk. nil: never.
+	MayUseReserve func() bool
 	// Scan is for a store that may be opened for a single call. If the first call that needs a
 	// partition is Groups or Describe, it keeps no table, and needs little memory beside its result.
 	Scan bool

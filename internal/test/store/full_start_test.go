@@ -2,12 +2,14 @@ package store
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/store/grouprecord"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -65,6 +67,82 @@ func TestFullDisk_StopKeepsReserveFromOtherProgram(t *testing.T) {
 		check(s.DeleteTopic(t.Context(), "t"))
 		check(s.Close(t.Context()))
 	}
+}
+
+// restartOnTakenDisk stops the store, and starts it again after another program has taken the space of its journal.
+func (s *starved) restartOnTakenDisk() {
+	s.mem.SetCapacity(s.mem.Used())
+	check(s.Close(s.t.Context()))
+	s.Store = nil
+	s.mem.SetCapacity(s.mem.Used())
+	check(s.open(s.t.Context()))
+}
+
+// publishMember stores a record of the members of a classic group, as a rebalance does.
+func (s *starved) publishMember(ctx context.Context) error {
+	key := grouprecord.AppendKey(nil, grouprecord.TypeClassic, "g")
+	at, err := s.Groups().PublishRecords(ctx, "g", []oncelog.GroupRecord{{Key: key, Value: make([]byte, 500)}})
+	if err != nil {
+		return err
+	}
+	return errors.Join(s.Await(ctx, []oncelog.Position{at}, oncelog.DurabilityDefault)...)
+}
+
+// Groups go on rebalancing on a full disk, but however often they do, they leave the space for deleting a topic.
+func TestFullDisk_RebalancesLeaveHalfOfTheReserve(t *testing.T) {
+	for _, o := range []oncelog.Options{{}, {Durability: oncelog.DurabilityOS}} {
+		s := withBatches(t, o, 3, 2)
+		check(s.publishMember(t.Context()))
+		s.leave()
+		check(s.open(t.Context()))
+		s.mem.SetCapacity(s.mem.Used())
+		rebalances := 0
+		var err error
+		for err == nil && rebalances < 1000 {
+			err = s.publishMember(t.Context())
+			rebalances++
+		}
+		if !errors.Is(err, oncelog.ErrNoSpace) || rebalances < 20 {
+			t.Fatalf("with %v, rebalance %d has returned %v, want ErrNoSpace after at least 20", o.Durability, rebalances, err)
+		}
+		for range 1000 { // A checkpoint may release the second half, and these must not take it.
+			_ = s.publishMember(t.Context())
+		}
+		check(s.DeleteTopic(t.Context(), "t"))
+		check(s.Close(t.Context()))
+	}
+}
+
+// Writers keep trying to start a journal that cannot fit, while another program takes every block that is freed.
+func TestFullDisk_MissingJournalLeavesHalfOfTheReserve(t *testing.T) {
+	reports := 0
+	count := func(e oncelog.Event) {
+		if e.Kind == oncelog.EventNoSpace && e.Partition == partition(0) {
+			reports++
+		}
+	}
+	s := withBatches(t, oncelog.Options{Events: count}, 3, 2)
+	check(s.publishMember(t.Context()))
+	check(s.transact(t.Context()))
+	s.restartOnTakenDisk()
+	for range 5 {
+		for _, err := range []error{s.append(t.Context(), partition(0), 1), s.append(t.Context(), partition(0), 1)} {
+			if !errors.Is(err, oncelog.ErrNoSpace) {
+				t.Fatalf("an append has returned %v, want ErrNoSpace", err)
+			}
+		}
+		for _, write := range []func(context.Context) error{s.publishMember, s.transact} {
+			if err := write(t.Context()); !errors.Is(err, oncelog.ErrNoSpace) {
+				t.Fatalf("a write without a journal has returned %v, want ErrNoSpace", err)
+			}
+			s.mem.SetCapacity(s.mem.Used())
+		}
+	}
+	if reports != 1 {
+		t.Errorf("the partition has reported its full disk %d times, want once", reports)
+	}
+	check(s.DeleteTopic(t.Context(), "t"))
+	check(s.Close(t.Context()))
 }
 
 func TestFullDisk_StartSaysHowMuchToFree(t *testing.T) {
