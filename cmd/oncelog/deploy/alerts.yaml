@@ -131,6 +131,14 @@ groups:
         annotations:
           summary: "The bucket of {{ $labels.instance }} has {{ $value }} segments that no partition serves"
           description: "The store may have lost a topic, or a part of its list of segments. It keeps the objects. See docs/how-to/troubleshoot.md."
+      - alert: OncelogTierOtherStores
+        # Only the leader exports the metric, so the condition leaves out the instance.
+        expr: max without (instance, pod, node) (max_over_time(oncelog_tier_other_stores[15m])) > 0
+        for: 1d
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} other stores have held space in the bucket of {{ $labels.job }} for a day"
+          description: "A trial copy, a lost original or an old id keeps its objects, and retention frees nothing that it needs. The metric oncelog_tier_other_stores names the broker. 'oncelog restore --list' shows the stores, and '--forget' deletes one. See docs/how-to/restore.md."
       - alert: OncelogGroupStuck
         expr: oncelog_group_lag_offsets > 0 and on (instance, group) oncelog_group_members == 0 and on (instance, group) max_over_time(oncelog_group_members[2h]) > 0
         for: 15m

@@ -71,3 +71,15 @@ tests:
           - { labels: '{alertname="OncelogClusterDegraded",instance="leader"}', value: 1 }
           - { labels: '{alertname="OncelogClusterCopySlow",instance="leader"}', value: 1 }
           - { labels: '{alertname="OncelogClusterDisagrees",instance="differs"}', value: 1 }
+
+  - interval: 5m
+    input_series:
+      # The lead changes after twelve hours.
+      - { series: 'oncelog_tier_other_stores{job="forgotten",instance="a"}', values: 1x144 }
+      - { series: 'oncelog_tier_other_stores{job="forgotten",instance="b"}', values: _x145 1x160 }
+      - { series: 'oncelog_tier_other_stores{job="rehearsed",instance="c"}', values: 0x200 1x104 }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 25h
+        exp_samples:
+          - { labels: '{alertname="OncelogTierOtherStores",job="forgotten"}', value: 1 }
