@@ -42,6 +42,8 @@ type RestorePoint struct {
 	// Only Restore sets these. RestoreOptions.Found gets the details.
 	Skipped int // newer points that it has not used, because the bucket lacks some of their objects
 	Missing int // tiered segments of this point that the bucket lacks
+	// NewStore is the id under which the restored store uses the bucket.
+	NewStore string
 }
 
 // RestoreFinding is something that Restore has noticed when it compared a point with the bucket.
@@ -64,8 +66,8 @@ func restorePointOf(i points.Info) RestorePoint {
 		Bytes: i.Bytes, TieredBytes: i.TieredBytes, Err: i.Err}
 }
 
-// RestorePoints returns the restore points of all stores in a bucket, oldest first. It reads only
-// their descriptions, so Restore may still find one damaged.
+// RestorePoints returns the restore points of all stores in a bucket, oldest first, but only the newest
+// 100,000 of each store. It reads only their descriptions, so Restore may still find one damaged.
 //
 // Errors: those of the bucket, after about a minute if they may be temporary; that of ctx.
 func RestorePoints(ctx context.Context, b bucket.Bucket) ([]RestorePoint, error) {
@@ -109,7 +111,8 @@ type RestoreOptions struct {
 //
 // The store is complete and durable when Restore returns nil. It is written as Store.Snapshot writes a
 // copy, so a part of it never opens. Restore needs only read access. If it may, it stores one small object,
-// which keeps the original from deleting the tiered segments that the restored store needs;
+// which keeps the original from deleting the point during the call, and the tiered segments that the
+// restored store needs. Otherwise a long Restore beside a running original can fail with ErrNoRestorePoint.
 // docs/how-to/restore.md says how to remove a store that is no longer used.
 //
 // Errors: ErrNoRestorePoint, ErrRestorePointDamaged, ErrSeveralStores, ErrNewerFormat,
@@ -129,6 +132,7 @@ func Restore(ctx context.Context, b bucket.Bucket, dir string, o RestoreOptions)
 		return RestorePoint{}, err
 	}
 	p := restorePointOf(r.Info)
+	p.NewStore = r.Copy.String()
 	for _, f := range r.Findings {
 		switch f.Kind {
 		case points.Skipped:
@@ -210,16 +214,18 @@ func (s *Store) closePoints(ctx context.Context) error {
 func (s *Store) writeLastPoint(ctx context.Context) {
 	limited, cancel := context.WithTimeout(ctx, lastPointMax)
 	defer cancel()
-	_, err := wait.Run(limited, func() error { return s.tier.manager.WriteLastPoint(limited) }) // the bucket may ignore its context
+	// The first point of a large store does not finish in time, so some of the time is left for the mark of the stop.
+	deadline, _ := limited.Deadline()
+	writing, stop := context.WithTimeout(limited, time.Until(deadline)*9/10)
+	defer stop()
+	_, err := wait.Run(writing, func() error { return s.tier.manager.WriteLastPoint(writing) }) // the bucket may ignore its context
 	if err != nil && !errors.Is(context.Cause(ctx), ErrNotLeader) {
 		s.catalog.Report(storage.Event{Kind: storage.EventTierFailed, File: "write a last restore point",
 			Err: fmt.Errorf("the bucket may lack the newest records until the store runs again: %w", err)})
 	}
-	if err != nil {
-		return
-	}
-	if _, err := wait.Run(limited, func() error { return s.tier.manager.MarkStopped(limited) }); err != nil {
-		s.catalog.Report(storage.Event{Kind: storage.EventMaintenanceFailed, File: "record in the bucket that the store has stopped", Err: err})
+	_, unmarked := wait.Run(limited, func() error { return s.tier.manager.MarkStopped(limited) })
+	if unmarked != nil && err == nil {
+		s.catalog.Report(storage.Event{Kind: storage.EventMaintenanceFailed, File: "record in the bucket that the store has stopped", Err: unmarked})
 	}
 }
 

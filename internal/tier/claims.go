@@ -2,10 +2,13 @@ package tier
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -49,10 +52,14 @@ func parseClaim(name string) (c Claim, ok bool) {
 	return c, c.Name() == name
 }
 
-// claimsMax limits the memory for a listing of claims.
-const claimsMax = 100_000
+// ClaimsListed is how many claims of one history a listing keeps. A history has one claim, or a few while it replaces
+// that or has a twin. But a replica of the bucket that gets no deletions has every claim that was ever put.
+const ClaimsListed = 16
 
-// Claims lists the claims of all stores below the prefix of a bucket.
+// historiesMax limits the memory for a listing of claims.
+const historiesMax = 100_000
+
+// Claims lists the newest claims of each store below the prefix of a bucket.
 func Claims(ctx context.Context, b bucket.Bucket) ([]Claim, error) { return listClaims(ctx, b, false) }
 
 // listClaims lists the claims. A listing can lack both names of a claim that is replaced meanwhile. That
@@ -60,15 +67,17 @@ func Claims(ctx context.Context, b bucket.Bucket) ([]Claim, error) { return list
 // pages, or with sure.
 func listClaims(ctx context.Context, b bucket.Bucket, sure bool) ([]Claim, error) {
 	first, next, err := b.List(ctx, claimsPrefix, "")
-	var claims []Claim
-	seen := map[string]bool{}
+	newest := map[ID][]Claim{} // by history, in the order of their progress
 	add := func(o bucket.Object) error {
-		if c, ok := parseClaim(o.Name); ok && !seen[o.Name] {
-			c.Modified, seen[o.Name] = o.Modified, true
-			claims = append(claims, c)
+		c, ok := parseClaim(o.Name)
+		c.Modified = o.Modified
+		list := newest[c.History]
+		if i, seen := slices.BinarySearchFunc(list, c, compareClaims); ok && !seen {
+			list = slices.Insert(list, i, c)
+			newest[c.History] = slices.Delete(list, 0, max(len(list)-ClaimsListed, 0))
 		}
-		if len(claims) > claimsMax {
-			return fmt.Errorf("there are more than %d", claimsMax)
+		if len(newest) > historiesMax {
+			return fmt.Errorf("there are more than %d", historiesMax)
 		}
 		return nil
 	}
@@ -87,10 +96,28 @@ func listClaims(ctx context.Context, b bucket.Bucket, sure bool) ([]Claim, error
 	if err != nil {
 		return nil, fmt.Errorf("list the stores in %v: %w", b, err)
 	}
+	var claims []Claim
+	for _, history := range slices.Sorted(maps.Keys(newest)) {
+		claims = append(claims, newest[history]...)
+	}
 	return claims, nil
 }
 
-// Hold keeps segments that another history has uploaded.
+func compareClaims(a, b Claim) int {
+	return cmp.Or(cmp.Compare(a.Progress, b.Progress), cmp.Compare(a.Token, b.Token), cmp.Compare(a.Family, b.Family))
+}
+
+// DeleteClaims deletes the claims of a history with less than some progress, including those that a listing leaves out.
+func DeleteClaims(ctx context.Context, b bucket.Bucket, history ID, progress int64) error {
+	return bucket.Walk(ctx, b, claimsPrefix, func(o bucket.Object) error {
+		if c, ok := parseClaim(o.Name); ok && c.History == history && c.Progress < progress {
+			return b.Delete(ctx, o.Name)
+		}
+		return nil
+	})
+}
+
+// Hold keeps segments that another history has uploaded, or one of its restore points.
 type Hold struct {
 	History ID   `json:"history"`
 	All     bool `json:"all,omitempty"` // every segment of the history; the other fields are zero
@@ -98,6 +125,11 @@ type Hold struct {
 	// It keeps the segments with offsets in [From, To).
 	From int64 `json:"from,omitempty"`
 	To   int64 `json:"to,omitempty"`
+
+	// Point is the object of a restore point that is being restored, and Renewed the time in ms at which the restore
+	// was last known to run. The fields above are zero, so earlier releases take it for a hold of nothing.
+	Point   string `json:"point,omitempty"`
+	Renewed int64  `json:"renewed,omitempty"`
 }
 
 // HoldAll returns the hold of every segment of a history.
@@ -147,6 +179,9 @@ func (c Claim) put(ctx context.Context, b bucket.Bucket, holds []Hold, marks ...
 func (c Claim) Holds(ctx context.Context, b bucket.Bucket) (holds []Hold, err error) {
 	entries, err := c.read(ctx, b)
 	for _, e := range entries {
+		if e.Point != "" { // the clock of either the restore or the bucket may be slow
+			e.Renewed = max(e.Renewed, c.Modified.UnixMilli())
+		}
 		if !e.Stopped {
 			holds = append(holds, e.Hold)
 		}
@@ -220,6 +255,7 @@ func readHolds(ctx context.Context, b bucket.Bucket, match func(Claim) bool) (cl
 // Others is what the other histories in a bucket need.
 type Others struct {
 	Claims []Claim // of all histories, as they were listed
+	Points []Hold  // those that name a restore point
 
 	owned map[ID]bool // by a claim
 	all   map[ID]bool // held completely
@@ -244,9 +280,12 @@ func ReadOthers(ctx context.Context, b bucket.Bucket, self ID, related ...ID) (*
 		o.owned[c.History] = c.History != self
 	}
 	for _, h := range holds {
-		if p := (heldPartition{h.History, h.Key}); h.All {
+		switch p := (heldPartition{h.History, h.Key}); {
+		case h.Point != "":
+			o.Points = append(o.Points, h)
+		case h.All:
 			o.all[h.History] = true
-		} else {
+		default:
 			o.held[p] = append(o.held[p], h)
 		}
 	}
@@ -284,7 +323,7 @@ func Forget(ctx context.Context, b bucket.Bucket, history ID) error {
 	if err := deletePoints(ctx, b, history); err != nil {
 		return err
 	}
-	claims, inherited, err := readHolds(ctx, b, func(c Claim) bool { return c.History == history })
+	_, inherited, err := readHolds(ctx, b, func(c Claim) bool { return c.History == history })
 	if err != nil && !errors.Is(err, object.ErrDamaged) { // then its ancestors keep their segments
 		return err
 	}
@@ -323,15 +362,7 @@ func Forget(ctx context.Context, b bucket.Bucket, history ID) error {
 			return err
 		}
 	}
-	for _, c := range claims { // last, so that the history is listed until nothing is left to do
-		if c.History != history {
-			continue
-		}
-		if err := b.Delete(ctx, c.Name()); err != nil {
-			return err
-		}
-	}
-	return nil
+	return DeleteClaims(ctx, b, history, math.MaxInt64) // last, so that the history is listed until nothing is left to do
 }
 
 // deletePoints removes all restore points of a history.

@@ -19,7 +19,8 @@
 //
 //   - A prefix with the claims of an unrelated store is refused. If two new stores claim it at the same
 //     moment, both work, each in its own history.
-//   - A restore gives the copy a new history, and puts its claim before it downloads the records.
+//   - A restore gives the copy a new history, and puts its claim before it downloads the records. The claim also
+//     holds the restore point until the download ends, or until it has not been renewed for a day.
 //     Without write access, the store puts the claim when it can.
 //   - A backup has a new history, and puts its claim when it is first started. Until then the original
 //     may delete the segments that it refers to.

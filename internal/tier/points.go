@@ -41,6 +41,8 @@ type Session struct {
 	// the history, at some time during the call. Call it between a listing and the deletions that follow from it,
 	// and between a put and the check of its object.
 	Fence func(ctx context.Context) error
+	// Others returns what the other stores need, and then calls Fence.
+	Others func(ctx context.Context) (*Others, error)
 	// Missing lists the segments, and returns those that the bucket lacks.
 	Missing func(ctx context.Context) ([]Entry, error)
 }

@@ -65,6 +65,7 @@ func (o *owner) renewed(ctx context.Context) (tier.Session, error) {
 func (o *owner) sessionOf(c *tier.Claim) tier.Session {
 	s := tier.Session{Identity: c.Identity, Bucket: o.m.bucket}
 	s.Fence = func(ctx context.Context) error { return o.fence(ctx, c, true) }
+	s.Others = func(ctx context.Context) (*tier.Others, error) { return o.m.others(ctx, s) }
 	s.Missing = func(ctx context.Context) ([]tier.Entry, error) { return o.m.sweeper.missingSegments(ctx, s) }
 	return s
 }
@@ -202,7 +203,7 @@ func (o *owner) cover(ctx context.Context, k tier.Key) error {
 }
 
 // MarkStopped shows in the claim that a single store has stopped, so that deleting it needs no confirmation. Call it
-// after WriteLastPoint has succeeded. The leader of a cluster cannot know whether the other nodes continue.
+// after WriteLastPoint. The leader of a cluster cannot know whether the other nodes continue.
 func (m *Manager) MarkStopped(ctx context.Context) error {
 	o := &m.owner
 	if m.o.Cluster != nil {
@@ -213,6 +214,9 @@ func (m *Manager) MarkStopped(ctx context.Context) error {
 	}
 	defer o.mu.Unlock()
 	c := o.last.Load()
+	if c == nil {
+		return errClaimLost
+	}
 	if err := o.fence(ctx, c, false); err != nil {
 		return err
 	}
@@ -225,6 +229,12 @@ func (m *Manager) MarkStopped(ctx context.Context) error {
 
 // deleteOld deletes the claims that c replaces, and counts the other histories.
 func (o *owner) deleteOld(ctx context.Context, c *tier.Claim, claims []tier.Claim) error {
+	// The claims that the listing has left out go first. The store may no longer know their tokens.
+	if own := ofHistory(claims, c.History); len(own) >= tier.ClaimsListed {
+		if err := tier.DeleteClaims(ctx, o.m.bucket, c.History, own[0].Progress); err != nil {
+			return err
+		}
+	}
 	others := map[tier.ID]bool{}
 	var errs []error
 	for _, old := range claims {

@@ -20,6 +20,7 @@ var ErrAmbiguous = errors.New("several stores have restore points here")
 type Store struct {
 	History tier.ID
 	Points  []Name // oldest first
+	Omitted int    // how many older points it has
 	// Active is the last time at which it has written to the bucket. It is zero for a restored copy that
 	// was never started.
 	Active time.Time
@@ -27,9 +28,18 @@ type Store struct {
 	claimed bool
 }
 
+// pointsListed limits the points of a store in a listing. A replica of the bucket that gets no deletions has
+// every point that was ever written.
+const pointsListed = 100_000
+
 // Stores returns the stores of a bucket, or the one with a history if that text is not empty. It lists
 // all their objects, because a mirror of a bucket may lack the claim of a store.
-func Stores(ctx context.Context, b bucket.Bucket, history string) (stores []Store, err error) {
+func Stores(ctx context.Context, b bucket.Bucket, history string) ([]Store, error) {
+	return listStores(ctx, b, history, "")
+}
+
+// listStores is Stores, but ends the points of a store at the one with an id, however old that is.
+func listStores(ctx context.Context, b bucket.Bucket, history, last string) (stores []Store, err error) {
 	found := map[tier.ID]*Store{}
 	wrote := func(id tier.ID, at time.Time) *Store {
 		if found[id] == nil {
@@ -52,9 +62,9 @@ func Stores(ctx context.Context, b bucket.Bucket, history string) (stores []Stor
 	}
 	err = bucket.Walk(ctx, b, history, func(o bucket.Object) error {
 		if id, ok := tier.HistoryOf(o.Name); ok {
-			wrote(id, o.Modified)
-			if n, ok := parseName(id, o.Name); ok {
-				found[id].Points = append(found[id].Points, n)
+			s := wrote(id, o.Modified)
+			if n, ok := parseName(id, o.Name); ok && (len(s.Points) == 0 || s.newest().ID() != last) {
+				s.add(n)
 			}
 		}
 		return nil
@@ -72,6 +82,15 @@ func Stores(ctx context.Context, b bucket.Bucket, history string) (stores []Stor
 		return nil, fmt.Errorf("%w: %v has no store %.40q; list the points to see its stores", ErrNoPoint, b, history)
 	}
 	return stores, nil
+}
+
+// add adds a point that follows the others.
+func (s *Store) add(n Name) {
+	if len(s.Points) == pointsListed {
+		s.Points = s.Points[1:]
+		s.Omitted++
+	}
+	s.Points = append(s.Points, n)
 }
 
 func (s *Store) newest() Name { return s.Points[len(s.Points)-1] }

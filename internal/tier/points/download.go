@@ -21,7 +21,7 @@ import (
 type download struct {
 	fs       vfs.FS
 	dir      string
-	progress func(done, total int64) // may be nil
+	progress func(done, total int64) // may be nil; calls do not overlap
 
 	packs  []*delivery // in the order of their first use
 	byName map[string]*delivery

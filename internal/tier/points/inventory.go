@@ -34,19 +34,45 @@ const (
 )
 
 // inventory compares points with the listing of their bucket. The points must be listed before, so that
-// the listing has all objects that a running store has uploaded for them.
+// the listing has all objects that a running store has uploaded for them. It keeps only the objects that
+// these points name, because a replica of the bucket may have all that were ever put.
 type inventory struct {
-	bucket   bucket.Bucket
-	packs    map[string]int64 // sizes by the name of the object
-	segments map[tier.Name]segmentSizes
-	listed   map[tier.ID]bool // the histories whose segments are known
+	bucket bucket.Bucket
+	sizes  map[string]int64 // by the name of the object; 0: it is missing
 }
 
-// segmentSizes has the sizes of the two objects of a segment; 0 if one is missing.
-type segmentSizes struct{ log, index int64 }
-
 func newInventory(b bucket.Bucket) *inventory {
-	return &inventory{bucket: b, packs: map[string]int64{}, segments: map[tier.Name]segmentSizes{}, listed: map[tier.ID]bool{}}
+	return &inventory{bucket: b, sizes: map[string]int64{}}
+}
+
+// singleLookups is how many objects are listed one by one. A point names few objects that the next one does not.
+const singleLookups = 32
+
+// lookUp adds the sizes of those of some objects that begin with a prefix, unless they are known.
+func (v *inventory) lookUp(ctx context.Context, prefix string, objects []string) error {
+	var prefixes []string
+	for _, name := range objects {
+		if _, known := v.sizes[name]; !known && strings.HasPrefix(name, prefix) {
+			v.sizes[name] = 0
+			prefixes = append(prefixes, name)
+		}
+	}
+	allAreNew := len(prefixes) > 0 && len(prefixes) == len(objects)
+	if allAreNew || len(prefixes) > singleLookups {
+		prefixes = []string{prefix}
+	}
+	for _, prefix := range prefixes {
+		err := bucket.Walk(ctx, v.bucket, prefix, func(o bucket.Object) error {
+			if _, wanted := v.sizes[o.Name]; wanted {
+				v.sizes[o.Name] = o.Size
+			}
+			return nil
+		})
+		if err != nil {
+			return fmt.Errorf("list the objects of the restore point: %w", err)
+		}
+	}
+	return nil
 }
 
 // candidate is a point that was compared with the listing.
@@ -77,13 +103,6 @@ var errLacksPack = fmt.Errorf("%w", ErrDamaged)
 // has their records. Going back gives up the later records of all topics, so if the earlier point lacks these records
 // too, only the user can decide.
 func (v *inventory) choose(ctx context.Context, s *Store, names []Name) (*candidate, error) {
-	err := bucket.Walk(ctx, v.bucket, tier.PacksPrefix(s.History), func(o bucket.Object) error {
-		v.packs[o.Name] = o.Size
-		return nil
-	})
-	if err != nil {
-		return nil, fmt.Errorf("list the packs of the restore points: %w", err)
-	}
 	earlier, n := names[:len(names)-1], names[len(names)-1]
 	newest, problem := v.examine(ctx, n)
 	usable := problem == nil
@@ -169,7 +188,7 @@ func (v *inventory) examine(ctx context.Context, n Name) (*candidate, error) {
 		return nil, err
 	}
 	c := &candidate{name: n, point: p}
-	if err := v.comparePacks(c); err != nil {
+	if err := v.comparePacks(ctx, c); err != nil {
 		return c, err
 	}
 	return c, withTable(ctx, v.bucket, n.History, p, func(t *tier.Table) (err error) {
@@ -181,11 +200,18 @@ func (v *inventory) examine(ctx context.Context, n Name) (*candidate, error) {
 }
 
 // comparePacks returns errLacksPack for the first pack that is not in the listing, and notes the records in all such packs.
-func (v *inventory) comparePacks(c *candidate) (err error) {
+func (v *inventory) comparePacks(ctx context.Context, c *candidate) (err error) {
 	p, prefix := c.point, tier.PacksPrefix(c.name.History)
+	var objects []string
 	for _, pack := range slices.Sorted(maps.Keys(p.Packs)) {
-		if problem := sizeProblem(v.packs[prefix+pack], p.Packs[pack]); problem != "" {
-			err = fmt.Errorf("%w: %s %s", errLacksPack, prefix+pack, problem)
+		objects = append(objects, prefix+pack)
+	}
+	if err := v.lookUp(ctx, prefix, objects); err != nil {
+		return err
+	}
+	for _, name := range objects {
+		if problem := sizeProblem(v.sizes[name], p.Packs[name[len(prefix):]]); problem != "" {
+			err = fmt.Errorf("%w: %s %s", errLacksPack, name, problem)
 			break
 		}
 	}
@@ -195,7 +221,7 @@ func (v *inventory) comparePacks(c *candidate) (err error) {
 		}
 		for _, s := range part.Segments {
 			for _, r := range s.Runs {
-				if r.Next > part.Start && v.packs[prefix+r.Pack] != p.Packs[r.Pack] {
+				if r.Next > part.Start && v.sizes[prefix+r.Pack] != p.Packs[r.Pack] {
 					c.lacks = append(c.lacks, lack{p.keyOf(part), part.name(), max(r.From, part.Start), r.Next, prefix + r.Pack})
 				}
 			}
@@ -215,51 +241,40 @@ func sizeProblem(listed, want int64) string {
 	return fmt.Sprintf("has %d bytes, and not %d", listed, want)
 }
 
-// listSegments adds the segments of a history, unless that is done.
-func (v *inventory) listSegments(ctx context.Context, history tier.ID) error {
-	if v.listed[history] {
-		return nil
-	}
-	v.listed[history] = true
-	return bucket.Walk(ctx, v.bucket, tier.SegmentsPrefix(history), func(o bucket.Object) error {
-		if n, ok := tier.ParseObject(o.Name); ok {
-			sizes := v.segments[n]
-			if strings.HasSuffix(o.Name, object.IndexSuffix) {
-				sizes.index = o.Size
-			} else {
-				sizes.log = o.Size
-			}
-			v.segments[n] = sizes
+// histories returns those whose segments the point may need, and its own.
+func (c *candidate) histories() []tier.ID {
+	ids := []tier.ID{c.name.History}
+	for _, h := range c.holds {
+		if !slices.Contains(ids, h.History) {
+			ids = append(ids, h.History)
 		}
-		return nil
-	})
+	}
+	return ids
 }
 
-// compare compares the table of a point with the listing in both directions.
+// compare looks for the segments of a point's table in the listing.
 func (v *inventory) compare(ctx context.Context, c *candidate, t *tier.Table) error {
-	err := v.listSegments(ctx, c.name.History)
-	for i := 0; i < len(c.holds) && err == nil; i++ {
-		err = v.listSegments(ctx, c.holds[i].History)
-	}
-	if err != nil {
-		return fmt.Errorf("list the tiered segments: %w", err)
-	}
 	live, _, err := entriesOf(t)
 	if err != nil {
 		return err
 	}
 	byKey := map[tier.Key][]tier.Entry{}
+	var objects []string
 	for _, e := range live {
 		byKey[e.Key] = append(byKey[e.Key], e)
+		objects = append(objects, e.Name.String()+object.DataSuffix, e.Name.String()+object.IndexSuffix)
 	}
-	partitions := map[tier.Key]*partition{}
+	for _, history := range c.histories() {
+		if err := v.lookUp(ctx, tier.SegmentsPrefix(history), objects); err != nil {
+			return err
+		}
+	}
 	for _, part := range c.point.Partitions {
 		if c.point.isTiered(part) {
 			v.findMissing(c, part, byKey[c.point.keyOf(part)])
 		}
-		partitions[c.point.keyOf(part)] = part
 	}
-	return v.findUnknown(c, t, partitions)
+	return nil
 }
 
 // findMissing reports the records of a partition that the point expects in the bucket in vain.
@@ -278,9 +293,11 @@ func (v *inventory) findMissing(c *candidate, part *partition, entries []tier.En
 		}
 		gapUntil(e.Base)
 		covered = max(covered, e.Next)
-		name, problem := e.Name.String()+object.DataSuffix, sizeProblem(v.segments[e.Name].log, e.Size)
+		name := e.Name.String() + object.DataSuffix
+		problem := sizeProblem(v.sizes[name], e.Size)
 		if problem == "" {
-			name, problem = e.Name.String()+object.IndexSuffix, sizeProblem(v.segments[e.Name].index, int64(e.IndexSize))
+			name = e.Name.String() + object.IndexSuffix
+			problem = sizeProblem(v.sizes[name], int64(e.IndexSize))
 		}
 		effect := fmt.Sprintf("the offsets from %d to %d cannot be read until it is put back", e.Base, min(e.Next, local)-1)
 		switch {
@@ -300,35 +317,71 @@ func (v *inventory) findMissing(c *candidate, part *partition, entries []tier.En
 	c.uncopied = append(c.uncopied, uncopied...)
 }
 
-// findUnknown reports, once for each partition and kind, the segments of the original that have records
-// which the point cannot read.
-func (v *inventory) findUnknown(c *candidate, t *tier.Table, partitions map[tier.Key]*partition) error {
-	type group struct {
-		key  tier.Key
-		kind string
+// unknown is some segments of one partition that the table of a point lacks.
+type unknown struct {
+	key  tier.Key
+	kind string
+}
+
+// tally counts segments, and keeps the first one and where the last one ends.
+type tally struct {
+	count int
+	first tier.Name
+	next  int64
+}
+
+func (t tally) with(n tier.Name) tally {
+	if t.count == 0 || n.Base < t.first.Base {
+		t.first = n
 	}
-	groups := map[group][]tier.Name{}
-	for n := range v.segments {
+	return tally{t.count + 1, t.first, max(t.next, n.Next)}
+}
+
+// countUnknown lists the segments of the original, and counts those with records that the point cannot read.
+func (c *candidate) countUnknown(ctx context.Context, b bucket.Bucket, t *tier.Table) (map[unknown]tally, error) {
+	partitions, groups := c.point.byKey(), map[unknown]tally{}
+	var previous tier.Name // the two objects of a segment follow each other
+	visit := func(o bucket.Object) error {
+		n, ok := tier.ParseObject(o.Name)
+		if !ok || n == previous {
+			return nil
+		}
+		previous = n
 		has, err := t.Has(n)
 		part, kind := partitions[n.Key], Beyond
 		if err == nil && !has && part != nil && n.Next <= part.End {
 			kind = Unlisted
 			has, err = t.Covers(n.Key, max(n.Base, part.Start), min(n.Next, part.Segments[0].Base))
 		}
-		if err != nil {
-			return err
-		}
 		// The later segments of an ancestor are not of this store.
-		if !has && (kind == Unlisted || n.History == c.name.History) {
-			groups[group{n.Key, kind}] = append(groups[group{n.Key, kind}], n)
+		if g := (unknown{n.Key, kind}); !has && (kind == Unlisted || n.History == c.name.History) {
+			groups[g] = groups[g].with(n)
+		}
+		return err
+	}
+	for _, history := range c.histories() {
+		if err := bucket.Walk(ctx, b, tier.SegmentsPrefix(history), visit); err != nil {
+			return nil, fmt.Errorf("list the tiered segments: %w", err)
 		}
 	}
+	return groups, nil
+}
+
+// findUnknown reports the result of countUnknown, once for each partition and kind.
+func (c *candidate) findUnknown(ctx context.Context, b bucket.Bucket) error {
+	var groups map[unknown]tally
+	err := withTable(ctx, b, c.name.History, c.point, func(t *tier.Table) (err error) {
+		groups, err = c.countUnknown(ctx, b, t)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	partitions := c.point.byKey()
 	var found []Finding
-	for g, names := range groups {
-		first := slices.MinFunc(names, func(a, b tier.Name) int { return cmp.Or(cmp.Compare(a.Base, b.Base), cmp.Compare(a.Random, b.Random)) })
-		last := slices.MaxFunc(names, func(a, b tier.Name) int { return cmp.Compare(a.Next, b.Next) })
-		f := Finding{Kind: g.kind, Object: first.String() + object.DataSuffix,
-			Text: fmt.Sprintf("%d segments with the offsets from %d to %d ", len(names), first.Base, last.Next-1)}
+	for g, t := range groups {
+		f := Finding{Kind: g.kind, Object: t.first.String() + object.DataSuffix,
+			Text: fmt.Sprintf("%d segments with the offsets from %d to %d ", t.count, t.first.Base, t.next-1)}
 		switch part := partitions[g.key]; {
 		case part == nil:
 			f.Text += "are of a partition that the point does not have"

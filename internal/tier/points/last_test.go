@@ -56,6 +56,26 @@ func TestClose_MarksTheClaimUntilTheNextStart(t *testing.T) {
 	})
 }
 
+// The first point of a large copy takes longer than its rehearsal. The time is that of package synctest.
+func TestClose_MarksTheClaimWithoutALastPoint(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, false, oncelog.TopicConfig{})
+		s.after(time.Minute)
+		s.bucket.SetFaults(func(r membucket.Request) (f membucket.Fault) {
+			if r.Op == membucket.OpPut && strings.Contains(r.Name, "/packs/") {
+				f.Hold = membucket.Forever
+			}
+			return f
+		})
+		s.append(orders, []byte("only on the disk"))
+		id := idOf(t, s)
+		must(t, s.Close(ctx))
+		if stopped, err := tier.HasStopped(ctx, s.bucket, id); !stopped {
+			t.Errorf("the bucket shows no stop: %v", err)
+		}
+	})
+}
+
 // The time is that of package synctest.
 func TestClose_GivesUpOnABucketThatHangs(t *testing.T) {
 	for timeout, want := range map[time.Duration]time.Duration{time.Hour: 10 * time.Second, 4 * time.Second: 2 * time.Second} {

@@ -15,7 +15,6 @@ import (
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log/bucket"
 )
 
 // newTieredSite returns a store with some points, and with segments that only its bucket has.
@@ -169,13 +168,7 @@ func TestForget_KeepsTheSegmentsOfASuccessorWithoutAClaim(t *testing.T) {
 
 func TestRestore_WithReadAccess(t *testing.T) {
 	s := newTieredSite(t)
-	reader := s.on(s.bucket.Handle())
-	reader.bucket.SetFaults(func(r membucket.Request) (f membucket.Fault) {
-		if r.Op == membucket.OpPut || r.Op == membucket.OpDelete {
-			f.Err = bucket.ErrDenied
-		}
-		return f
-	})
+	reader := s.on(s.readOnly())
 	copied, found := reader.restoreFinding("")
 	if len(found) != 1 || len(found["unregistered"]) != 1 || !slices.Equal(values(t, copied.Store, orders), values(t, s.Store, orders)) {
 		t.Errorf("it has other records, or reports %v", found)

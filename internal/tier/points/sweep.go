@@ -16,7 +16,7 @@ import (
 const denseAge = time.Hour
 
 // sweeper deletes the points that have expired, and the packs that no point names. A pack goes one
-// sweep after its last point, so a restore that has begun has some time to finish.
+// sweep after its last point, so the sweep that takes it sees the hold of every restore that has found the point.
 //
 // An old point is deleted only if the newest point is whole, and is known to replace it: lineage does not keep the
 // old one, and the bucket has all segments that have taken over its records.
@@ -113,28 +113,26 @@ func (w *sweeper) sweepIfDue(ctx context.Context, s tier.Session, m *memory, l *
 	if err != nil {
 		return err
 	}
-	var doomed []string
-	for _, name := range w.unused(packs, names, m, now) {
-		if unread == nil {
-			doomed = append(doomed, tier.PacksPrefix(s.History)+name)
-		}
+	packs = w.unused(packs, names, m, now)
+	if unread != nil {
+		packs = nil
 	}
+	var doomed []Name
 	if m.current || off && m.isWhole() { // otherwise the newest point may be damaged, and an older one is all that is left
-		objects, err := withoutLastCopies(ctx, s, l.withoutKept(s, expired(names, w.ages, w.retention)))
+		doomed, err = withoutLastCopies(ctx, s, l.withoutKept(s, expired(names, w.ages, w.retention)))
 		if err != nil {
 			return err
 		}
-		doomed = append(doomed, objects...)
 	}
-	if err := deleteAll(ctx, s, doomed); err != nil {
+	if err := w.deleteUnheld(ctx, s, names, doomed, packs); err != nil {
 		return err
 	}
 	w.last = now
 	return unread
 }
 
-// withoutLastCopies returns the objects of those points that are not the last copy of any records.
-func withoutLastCopies(ctx context.Context, s tier.Session, names []Name) (objects []string, err error) {
+// withoutLastCopies returns those points that are not the last copy of any records.
+func withoutLastCopies(ctx context.Context, s tier.Session, names []Name) (others []Name, err error) {
 	if len(names) == 0 {
 		return nil, nil
 	}
@@ -148,10 +146,10 @@ func withoutLastCopies(ctx context.Context, s tier.Session, names []Name) (objec
 			return nil, err
 		}
 		if !lastCopy {
-			objects = append(objects, n.object())
+			others = append(others, n)
 		}
 	}
-	return objects, nil
+	return others, nil
 }
 
 // isLastCopy reports whether a point may have records of segments that the bucket has lost. Its successors have only
@@ -186,17 +184,35 @@ func (w *sweeper) unused(packs []string, names []Name, m *memory, now time.Time)
 	return unused
 }
 
-// deleteAll deletes objects, if this store still had its history after it chose them. No later
-// leader names them: it starts from the newest point, and uses new names for its packs.
-func deleteAll(ctx context.Context, s tier.Session, names []string) error {
-	if len(names) == 0 {
+// deleteUnheld deletes some of the listed points, and some packs, unless a restore holds them. It does so only if this
+// store still had its history after it chose them. No later leader names them: it starts from the newest point, and
+// uses new names for its packs.
+func (w *sweeper) deleteUnheld(ctx context.Context, s tier.Session, listed, points []Name, packs []string) error {
+	if len(points)+len(packs) == 0 {
 		return nil
 	}
-	if err := s.Fence(ctx); err != nil {
+	others, err := s.Others(ctx)
+	if err != nil {
 		return err
 	}
-	for _, name := range names {
-		if err := s.Bucket.Delete(ctx, name); err != nil {
+	lapsed := w.ages.Ago(holdAge)
+	for _, h := range others.Points {
+		held, own := parseName(s.History, h.Point)
+		if !own || h.Renewed < lapsed {
+			continue
+		}
+		points = slices.DeleteFunc(points, func(n Name) bool { return n == held })
+		if !slices.Contains(listed, held) { // an earlier sweep has just missed the hold, and any pack may be of that point
+			packs = nil
+		}
+	}
+	for _, name := range packs {
+		if err := s.Bucket.Delete(ctx, tier.PacksPrefix(s.History)+name); err != nil {
+			return err
+		}
+	}
+	for _, n := range points {
+		if err := s.Bucket.Delete(ctx, n.object()); err != nil {
 			return err
 		}
 	}

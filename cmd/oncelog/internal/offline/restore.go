@@ -129,6 +129,7 @@ func (r *restore) restore(ctx context.Context, b bucket.Bucket, dir string) erro
 	w.Int("partitions", int64(p.Partitions))
 	w.Size("bytes", p.Bytes)
 	w.Size("tiered_bytes", p.TieredBytes)
+	w.String("new_store", p.NewStore)
 	w.End()
 	if err := w.Flush(); err != nil {
 		return fmt.Errorf("%s is complete, but: write the output: %w", dir, err)
@@ -143,8 +144,18 @@ func (r *restore) restore(ctx context.Context, b bucket.Bucket, dir string) erro
 	if slices.ContainsFunc(findings, func(f oncelog.RestoreFinding) bool { return f.Kind == points.Beyond }) {
 		ui.Note(r.Stderr, "the restored store lacks the records beyond the point. They stay in the bucket until you forget the store %s", p.Store)
 	}
-	ui.Note(r.Stderr, "start the broker on %s with --tier %s, and then restart all producers", dir, r.location.URL)
+	ui.Note(r.Stderr, "start the broker on %s with --tier %s, and then restart all producers", dir, r.address())
+	ui.Note(r.Stderr, "the restored store has the id %s. If this is a rehearsal, stop that store afterwards, and run: oncelog restore --forget %[1]s --apply %s",
+		p.NewStore, r.address())
 	return nil
+}
+
+// address returns the arguments that name the bucket.
+func (r *restore) address() string {
+	if r.location.Endpoint == "" {
+		return r.location.URL
+	}
+	return r.location.URL + " --tier-endpoint " + r.location.Endpoint
 }
 
 // showPoints writes a row for each point, and one for each store.
@@ -181,8 +192,12 @@ func (r *restore) showPoints(ctx context.Context, b bucket.Bucket, store string)
 	for _, s := range stores {
 		w.Begin("store")
 		w.String("store", s.History.String())
-		w.Int("points", int64(len(s.Points)))
+		w.Int("points", int64(len(s.Points)+s.Omitted))
 		w.End()
+		if s.Omitted > 0 {
+			ui.Note(r.Stderr, "the oldest %d points of %s are not shown. The id of one is the first and the last part of its name below %s, without the zeros in front",
+				s.Omitted, s.History, tier.PointsPrefix(s.History))
+		}
 	}
 	if unreadable > 0 {
 		return &ui.ExitError{Code: ui.ExitDamaged, Err: fmt.Errorf("%d of %d restore points cannot be read", unreadable, len(infos))}
@@ -208,26 +223,17 @@ func (r *restore) forgetStore(ctx context.Context, b bucket.Bucket) error {
 		return err
 	}
 	i := slices.IndexFunc(stores, func(s points.Store) bool { return s.History == history })
-	switch {
-	case i < 0 && before.objects == 0:
+	if i < 0 && before.objects == 0 {
 		return fmt.Errorf("%v has no store %s: 'oncelog restore --list URL' shows its stores", b, history)
-	case !r.apply || r.force:
-	case i < 0:
-	case len(stores[i].Points) > 0 && !slices.ContainsFunc(stores, func(s points.Store) bool { return s.History != history && len(s.Points) > 0 }), len(stores) == 1:
-		return fmt.Errorf("%s is the only store with restore points in %v, so nothing could be restored afterwards; add --force if you want that", history, b)
-	case time.Since(stores[i].Active) < activeAge:
-		return fmt.Errorf("%s was active at %s and may be running, which would lose its tiered records; make sure that it is stopped, and add --force",
-			history, ui.TimeText(stores[i].Active.UnixMilli()))
 	}
-	// An idle store writes nothing, so only a clean stop shows in the bucket.
 	stopped, err := tier.HasStopped(ctx, b, history)
 	if err != nil {
 		return err
 	}
-	neverStarted := i >= 0 && stores[i].Active.IsZero()
-	if r.apply && !r.force && !r.stopped && !stopped && !neverStarted {
-		return fmt.Errorf("%s may be running, because an idle store writes nothing to the bucket and it has recorded no stop, and it would lose its tiered records; "+
-			"make sure that no broker shows this id on its status page, and add --stopped", history)
+	flag, objection := objectionTo(stores, history, stopped)
+	confirmed := r.force || (r.stopped && flag == "--stopped")
+	if r.apply && objection != nil && !confirmed {
+		return objection
 	}
 	left := before
 	if r.apply {
@@ -251,12 +257,33 @@ func (r *restore) forgetStore(ctx context.Context, b bucket.Bucket) error {
 	if i >= 0 && !stores[i].Active.IsZero() {
 		ui.Note(r.Stderr, "it last wrote to the bucket at %s; an idle store writes nothing", ui.TimeText(stores[i].Active.UnixMilli()))
 	}
-	flags := "--apply --stopped"
-	if stopped || neverStarted {
-		flags = "--apply"
+	if objection != nil {
+		ui.Note(r.Stderr, "nothing was changed, and --apply alone would be refused: %v", objection)
+		return nil
 	}
-	ui.Note(r.Stderr, "nothing was changed. If this store will never run again, add %s: that deletes its restore points, and the tiered segments that no restored copy uses", flags)
+	ui.Note(r.Stderr, "nothing was changed. If this store will never run again, add --apply: that deletes its restore points, and the tiered segments that no restored copy uses")
 	return nil
+}
+
+// objectionTo returns why a store must not be deleted without a confirmation, and the flag that gives it. stopped is
+// set if the bucket shows a clean stop.
+func objectionTo(stores []points.Store, history tier.ID, stopped bool) (flag string, _ error) {
+	if i := slices.IndexFunc(stores, func(s points.Store) bool { return s.History == history }); i >= 0 {
+		s := stores[i]
+		othersHavePoints := slices.ContainsFunc(stores, func(s points.Store) bool { return s.History != history && len(s.Points) > 0 })
+		switch {
+		case len(stores) == 1 || (len(s.Points) > 0 && !othersHavePoints):
+			return "--force", fmt.Errorf("%s is the only store with restore points in this bucket, so nothing could be restored afterwards; add --force if you want that", history)
+		case stopped || s.Active.IsZero(): // the latter was never started
+			return "", nil
+		case time.Since(s.Active) < activeAge:
+			return "--force", fmt.Errorf("%s was active at %s and may be running, which would lose its tiered records; stop it cleanly. "+
+				"If it is a cluster or was killed, wait until %s, and add --stopped (--force does not wait)",
+				history, ui.TimeText(s.Active.UnixMilli()), ui.TimeText(s.Active.Add(activeAge).UnixMilli()))
+		}
+	}
+	return "--stopped", fmt.Errorf("%s may be running, because an idle store writes nothing to the bucket and it has recorded no stop, and it would lose its tiered records; "+
+		"make sure that no broker shows this id on its status page, and add --stopped", history)
 }
 
 type storeSize struct{ objects, bytes int64 }

@@ -7,8 +7,9 @@ instant. What came later is lost. Each transaction is complete, or prepared, or
 aborted at the first start.
 
 Tiered segments stay in the bucket, so start the broker on DIR with the same
---tier. The restored store gets an id of its own, and can run while the original
-does. To restore a cluster, make DIR the first node of a new cluster.
+--tier. The restored store gets an id of its own, which is printed as NEW_STORE,
+and can run while the original does. STORE is the id of the original. To restore
+a cluster, make DIR the first node of a new cluster.
 
 If several stores have restore points, the command takes the one that continues
 the others and still has all their records. Otherwise choose one with --store.
@@ -34,8 +35,9 @@ A row is printed for each difference between the point and the bucket:
 DIR must not exist, or have no store in it. It may be a mount point, and keeps
 its owner, which the restored files get too. Entries such as lost+found stay.
 What was written is removed if the restore fails or Ctrl-C stops it.
-Credentials come from the same places as for 'oncelog serve', and need only
-read access.
+Credentials come from the same places as for 'oncelog serve'. Read access is
+enough, but only with write access does a running original keep the point for as
+long as the restore takes.
 
 Exit status: 0 done, 1 a restore point is damaged, 2 nothing was restored (no
 access, no space, wrong usage), or stopped.`
