@@ -307,15 +307,21 @@ func TestLimits_ShareGroups(t *testing.T) {
 	join := func(i int) kmsg.Request {
 		return &kmsg.ShareGroupHeartbeatRequest{Version: 1, GroupID: fmt.Sprint("g", i), MemberID: "m", SubscribedTopicNames: []string{"orders"}}
 	}
-	n := b.fill(errorcode.CoordinatorNotAvailable, join)
+	n := b.fill(errorcode.PolicyViolation, join)
 	if n < 2 || n > 5 {
 		t.Errorf("%d groups with 10 partitions of more than 1 kB fit into 50 kB", n)
 	}
 	b.restart(t.Context())
-	b.want(errorcode.CoordinatorNotAvailable, "a new group after a restart", join(n))
-	b.want(errorcode.CoordinatorNotAvailable, "the offsets of a new group", &kmsg.AlterShareGroupOffsetsRequest{GroupID: "new",
+	b.want(errorcode.PolicyViolation, "a new group after a restart", join(n))
+	b.want(errorcode.PolicyViolation, "the offsets of a new group", &kmsg.AlterShareGroupOffsetsRequest{GroupID: "new",
 		Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{Topic: "orders", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{}}}}})
-	b.want(0, "an existing group", join(0))
+	b.want(0, "a topic", newTopic(7, "further", 1))
+	joined := roundTrip[*kmsg.ShareGroupHeartbeatResponse](b.p, join(0))
+	if joined.ErrorCode != 0 {
+		t.Fatalf("a member of an existing group gets the code %d", joined.ErrorCode)
+	}
+	b.want(errorcode.CoordinatorNotAvailable, "a further topic of a running member", &kmsg.ShareGroupHeartbeatRequest{Version: 1,
+		GroupID: "g0", MemberID: "m", MemberEpoch: joined.MemberEpoch, SubscribedTopicNames: []string{"orders", "further"}})
 	b.want(0, "an offset of a consumer group", commitOrders("other", 1, ""))
 	b.wantReported("groups", "share groups use all")
 }
@@ -435,7 +441,7 @@ func TestLimits_ShareGroupOfGrownTopic(t *testing.T) {
 	join := func(i int) kmsg.Request {
 		return &kmsg.ShareGroupHeartbeatRequest{Version: 1, GroupID: fmt.Sprint("g", i), MemberID: "m", SubscribedTopicNames: []string{"orders"}}
 	}
-	last := b.fill(errorcode.CoordinatorNotAvailable, join) - 1
+	last := b.fill(errorcode.PolicyViolation, join) - 1
 	b.options.Limits.GroupBytes = 2*int(share.Of(b.Store()).MemoryBytes()) - 100 // They are just above their half.
 	b.want(0, "more partitions", &kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "orders", Count: 30}}})
 	b.restart(t.Context())

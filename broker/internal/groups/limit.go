@@ -22,17 +22,18 @@ type Limit struct {
 	Shares int64
 }
 
-// Consumers report the first two errors. They would repeat their request without a message after other codes, for as
-// many days as it takes for groups to expire.
+// Consumers report PolicyViolation and InvalidCommitOffsetSize. After the other code they repeat their request without a
+// message, so a client that starts must not get it for as many days as it takes for groups to expire.
 var (
 	errGroupsStored = refusal.AtLimit(refusal.Groups, errorcode.PolicyViolation,
 		"groups and their offsets use all the memory that they may; "+refusal.Groups.Remedy())
 	errOffsetsStored = refusal.AtLimit(refusal.Groups, errorcode.InvalidCommitOffsetSize, errGroupsStored.Text)
 	errOffsetsBusy   = refusal.AtLimit(refusal.Groups, errorcode.CoordinatorNotAvailable,
 		"offsets that wait for a flush or for the end of a transaction use all the memory that they may; try again")
-	// errSharesStored can also reach the other members of an existing group, so clients repeat the request.
-	errSharesStored = refusal.AtLimit(refusal.Groups, errorcode.CoordinatorNotAvailable,
+	errSharesStored = refusal.AtLimit(refusal.Groups, errorcode.PolicyViolation,
 		"share groups use all the memory that they may; "+refusal.Groups.Remedy())
+	// errSharesRetry is errSharesStored for a running member, which may hold records of other topics.
+	errSharesRetry = refusal.AtLimit(refusal.Groups, errorcode.CoordinatorNotAvailable, errSharesStored.Text)
 )
 
 // room says what the store has no memory for.

@@ -23,6 +23,9 @@ func (c *Coordinator) run(g *liveGroup, e membership.Event) error {
 	before := g.machine.Summary()
 	out := g.machine.Step(env, e)
 	some, err := c.publish(g, out.Queues)
+	if beat, ok := e.(*membership.ShareHeartbeat); ok && beat.Epoch != 0 && err == errSharesStored {
+		err = errSharesRetry
+	}
 	switch {
 	case err != nil && (some || errors.Is(err, oncelog.ErrOutcomeUnknown)):
 		g.deliver(out.Answers, err)
