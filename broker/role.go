@@ -142,7 +142,7 @@ func (b *Broker) begin(ctx context.Context, r *role) {
 		Memory: b.groupMemory, StoredMax: b.options.storedMax(),
 		Limit: r.groupLimit, Refusals: r.limitRefusals,
 	})
-	r.queues.begin(r, b.groupMemory, b.shareMemory)
+	r.queues.begin(r, b.shareMemory)
 	r.levels.apply()
 }
 
@@ -154,5 +154,5 @@ func (r *role) close() {
 	r.finish()
 	r.tasks.Wait()
 	r.groups.Close()
-	r.queues.close()
+	r.queues.sessions.Close()
 }

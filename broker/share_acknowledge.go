@@ -43,7 +43,6 @@ func shareAcknowledge(c *call, req *kmsg.ShareAcknowledgeRequest) kmsg.Response 
 	if req.ShareSessionEpoch == sharesession.EpochClose {
 		c.queues.sessions.End(c.ctx, session)
 	}
-	c.queues.charge()
 	resp := kmsg.NewPtrShareAcknowledgeResponse()
 	resp.AcquisitionLockTimeoutMillis = int32(c.queues.shares.Config(*req.GroupID).LockDuration.Milliseconds())
 	for _, o := range a.outcomes {

@@ -115,7 +115,7 @@ func (f *shareFetching) acquire() {
 	}
 	recordsMax := int(req.MaxRecords)
 	bytesMax := min(int(req.MaxBytes), fetchBytesMax, max(c.memory.account.Room()/2, readLeast))
-	if c.queues.charge() { // each member then holds as little as lets it make progress
+	if c.sharesFull() { // each member then holds as little as lets it make progress
 		recordsMax, o.RecordLimit = min(recordsMax, 1), true
 	}
 	var t shareTotal

@@ -259,16 +259,15 @@ func TestShareFetch_Encoding(t *testing.T) {
 	}
 }
 
-// TestShareFetch_Memory: sessions and records in flight are charged, a session cannot grow without end, and a
+// TestShareFetch_Memory: sessions are charged, a session cannot grow without end, and a
 // connection that ends gives its memory back.
 func TestShareFetch_Memory(t *testing.T) {
 	b := withQueue(t, Options{MemoryMax: 4 << 20, RequestBytesMax: 1 << 20}, 1)
 	enqueue(t, b, 0, 2000, 1)
 	w := newWorker(t, b, "one")
-	members := b.groupMemory.Used()
 	w.want(w.request(2000, 0), "0-1999#1")
-	if b.shareMemory.Used() == 0 || b.groupMemory.Used() <= members {
-		t.Errorf("the session takes %d bytes, and its records %d", b.shareMemory.Used(), b.groupMemory.Used()-members)
+	if b.shareMemory.Used() == 0 {
+		t.Error("the session takes no memory")
 	}
 	huge := w.request(1, 0)
 	for index := range int32(4000) {
@@ -276,12 +275,23 @@ func TestShareFetch_Memory(t *testing.T) {
 	}
 	w.want(huge, "request 133")
 
-	b.groupMemory.Force(b.groupMemory.Max())
 	w.sessionEpoch = 0
-	w.want(w.request(2000, 0), "0-0#2") // with the memory used up, a member gets one record at a time
-	b.groupMemory.Release(b.groupMemory.Max())
+	w.want(w.request(1, 0), "0-0#2")
 	w.Close()
 	until(t, "the session has ended", func() bool { return b.shareMemory.Used() == 0 })
+}
+
+// TestShareFetch_ManyInFlight: when the records in flight have used up their memory, a request gets one record. A
+// budget gives them more.
+func TestShareFetch_ManyInFlight(t *testing.T) {
+	for budget, want := range map[int]string{0: "1000-1000#1", 8 << 20: "1000-1999#1"} {
+		b := withQueue(t, Options{MemoryMax: 4 << 20, RequestBytesMax: 1 << 20, Limits: LimitOptions{StateBytes: budget}}, 1)
+		enqueue(t, b, 0, 2000, 1)
+		w := newWorker(t, b, "one")
+		w.want(w.request(1000, 0), "0-999#1")
+		b.options.MemoryMax = 2*int(b.role().queues.shares.MemoryBytes()) - 2
+		w.want(w.request(1000, 0), want)
+	}
 }
 
 // TestShareFetch_Access: a user needs the right to read the topic, also after a wait.

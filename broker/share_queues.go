@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
-	"sync/atomic"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/memory"
@@ -20,51 +18,19 @@ type queues struct {
 	// Set by begin.
 	shares   *share.Coordinator
 	sessions *sharesession.Cache
-	memory   *memory.Share // of groups; it is charged for the records in flight
-
-	mu      sync.Mutex   // leaf; held over a change of charged
-	charged atomic.Int64 // bytes
-	closed  bool         // guarded by mu
 }
 
 // begin connects the share groups of a role's store to the broker.
-func (q *queues) begin(r *role, ofGroups, ofSessions *memory.Share) {
-	q.shares, q.memory = share.Of(r.store), ofGroups
-	if l := r.options.Limits; l.StateBytes > 0 && l.GroupBytes == 0 { // The budget counts them, so members need not.
-		q.memory = memory.NewAccount(l.StateBytes).Share(l.StateBytes / 8 * 7)
-	}
+func (q *queues) begin(r *role, ofSessions *memory.Share) {
+	q.shares = share.Of(r.store)
 	q.sessions = sharesession.NewCache(r.ending, ofSessions, r.options.Shares.SessionsMax)
 	q.shares.SetPolicy(share.Policy{Config: r.groupConfigs.ofShares, DeadLetters: r.prepareDeadLetters})
 }
 
-// charge brings the broker's account up to date with the memory that the store has for share groups. It reports
-// whether groups have all the memory that they may.
-func (q *queues) charge() (full bool) {
-	if q.shares.MemoryBytes() != q.charged.Load() {
-		q.mu.Lock()
-		if !q.closed {
-			q.chargeLocked(q.shares.MemoryBytes())
-		}
-		q.mu.Unlock()
-	}
-	return q.memory.Used() > q.memory.Max()
-}
-
-func (q *queues) chargeLocked(bytes int64) {
-	if more := int(bytes - q.charged.Swap(bytes)); more > 0 {
-		q.memory.Force(more)
-	} else if more < 0 {
-		q.memory.Release(-more)
-	}
-}
-
-// close ends the share sessions, and frees the memory of the account.
-func (q *queues) close() {
-	q.sessions.Close()
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.closed = true
-	q.chargeLocked(0)
+// sharesFull reports whether share groups and their records in flight take all the memory that they may.
+func (r *role) sharesFull() bool {
+	bytes := r.queues.shares.MemoryBytes()
+	return bytes > int64(r.options.MemoryMax/2) && bytes > r.groupLimit().Bytes
 }
 
 // prepareDeadLetters checks that a topic may take the dead letters of a group, and creates it if the options say so.

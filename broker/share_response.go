@@ -53,7 +53,6 @@ func (f *shareFetching) answers() []shareAnswer {
 // complete returns the response. It owns the acquired records from then on.
 func (f *shareFetching) complete() *shareFetchResponse {
 	c := f.call
-	c.queues.charge()
 	resp := &shareFetchResponse{owner: f.session.Owner}
 	resp.AcquisitionLockTimeoutMillis = int32(c.queues.shares.Config(*f.req.GroupID).LockDuration.Milliseconds())
 	for _, o := range f.answers() {
