@@ -35,16 +35,6 @@ func (r *role) limits() nodeLimits {
 
 func (r *role) catalog() *catalog.Catalog { return hook.Catalog(r.store).(*catalog.Catalog) }
 
-// limitProducers passes a limit of producers that a node has set to the store. Every request that can add a producer
-// calls it first, because the limits of the other nodes change when they restart. It reports whether there is any limit.
-func (r *role) limitProducers() (limited bool) {
-	limits := r.limits()
-	if limits.Producers > 0 {
-		r.catalog().ProducerLimit().Set(int64(limits.Producers), r.options.Limits.ProducerIdleMin)
-	}
-	return limits.Producers > 0 || limits.StateBytes > 0
-}
-
 // admitProducer returns an error if there is no room for a new producer, or for its transactional id if it has one.
 //
 // Room often returns only after days, and the Java client repeats the request without a message after every code that
@@ -82,7 +72,7 @@ func (r *role) admitProducer(ctx context.Context, req *kmsg.InitProducerIDReques
 // reserveProducer returns refusal.ErrProducers unless all partitions have room for a producer that adds them to its
 // transaction. The transaction's markers cannot be refused, and each makes its partition keep the producer.
 func (r *role) reserveProducer(p batch.Producer, partitions ...oncelog.TopicPartition) error {
-	if !r.limitProducers() {
+	if limits := r.limits(); limits.Producers == 0 && limits.StateBytes == 0 {
 		return nil
 	}
 	for _, tp := range partitions {

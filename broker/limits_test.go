@@ -231,12 +231,16 @@ func TestLimits_ProducersInCluster(t *testing.T) {
 	k.kill(small)
 	k.start(small)
 	leader := k.inSync()
+	atTheLeader[kmsg.Response](k, newIdempotent()) // Without this, the limit would apply only within levelPause.
 	for id := range int64(4) {
 		if code := firstCode(atTheLeader[kmsg.Response](k, idempotent(t, 100+id, 0))); code != 0 {
 			t.Fatalf("producer %d gets the code %d", id, code)
 		}
 	}
 	for range 2 {
+		if code := firstCode(atTheLeader[kmsg.Response](k, newIdempotent())); code != errorcode.PolicyViolation {
+			t.Errorf("a new producer gets the code %d", code)
+		}
 		if code := firstCode(atTheLeader[kmsg.Response](k, idempotent(t, 200, 0))); code != errorcode.NotEnoughReplicas {
 			t.Errorf("a fifth producer gets the code %d", code)
 		}

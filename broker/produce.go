@@ -118,7 +118,6 @@ func (c *call) appendAll(req *kmsg.ProduceRequest) *appended {
 	list := c.submissions(req, a, room[:0])
 	o := oncelog.AppendOptions{NoWait: true, Verify: req.Version < produceEnlists, Budget: &c.memory}
 	o.DecompressedMax = c.decompressedMax()
-	c.limitProducers()
 	if req.TransactionID != nil {
 		o.TransactionalID = *req.TransactionID
 	}
