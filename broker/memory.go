@@ -79,8 +79,7 @@ func (e *expectation) learn(bytes int) {
 
 // Times of reclaim.
 const (
-	reclaimPause = 100 * time.Millisecond // between two rounds while requests wait for memory
-	sweepPause   = 30 * time.Second       // between two rounds otherwise
+	reclaimPause = 250 * time.Millisecond // between two rounds
 	patientMax   = 5 * time.Second        // a client that transfers nothing for longer has stalled
 	// slowFactor times the patience is how long the transfer of one message may take.
 	slowFactor = 12
@@ -90,25 +89,9 @@ const (
 // fetch sessions, and while requests wait, it closes the connections that have stalled.
 // These have usually moved to the spool, and then stay unless it is full.
 func (b *Broker) reclaim() {
-	timer := time.NewTimer(sweepPause)
-	defer timer.Stop()
-	for wanted := b.account.Wanted(); ; {
-		select {
-		case <-b.stopping.Done():
-			return
-		case <-wanted:
-			wanted = nil
-			timer.Reset(reclaimPause)
-			continue
-		case <-timer.C:
-		}
+	for b.stopping.Err() == nil {
 		b.reclaimOnce(time.Now(), b.account.Waited())
-		if b.account.Scarce() {
-			timer.Reset(reclaimPause)
-		} else {
-			wanted = b.account.Wanted()
-			timer.Reset(sweepPause)
-		}
+		sleep(b.stopping, reclaimPause)
 	}
 }
 

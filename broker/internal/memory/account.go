@@ -12,7 +12,7 @@
 // ends. The account therefore holds at most its limit and one request, and a request that is larger
 // than the limit is served too.
 //
-// The owner of the account watches Wanted, and ends the claims that do not end by themselves.
+// The owner of the account watches Waited, and ends the claims that do not end by themselves.
 package memory
 
 import (
@@ -22,15 +22,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/oncelog/oncelog/internal/basics/wait"
 )
 
 // Account is safe for concurrent use. It takes no lock while there is room.
 type Account struct {
-	// Set by NewAccount.
-	max    int64
-	wanted chan struct{}
+	max int64 // set by NewAccount
 
 	used    atomic.Int64 // without the overdraft
 	tickets atomic.Int64 // the last Claim.ticket
@@ -53,9 +49,7 @@ type waiter struct {
 }
 
 // NewAccount returns an account with a limit in bytes.
-func NewAccount(max int) *Account {
-	return &Account{max: int64(max), wanted: make(chan struct{}, 1)}
-}
+func NewAccount(max int) *Account { return &Account{max: int64(max)} }
 
 // Max returns the limit.
 func (a *Account) Max() int { return int(a.max) }
@@ -92,9 +86,6 @@ func (a *Account) Waited() (longest time.Duration) {
 	return longest
 }
 
-// Wanted returns a channel that receives a value when a claim has begun to wait.
-func (a *Account) Wanted() <-chan struct{} { return a.wanted }
-
 // fit charges bytes if they are within the limit, and reports whether they were.
 func (a *Account) fit(bytes int64) bool {
 	for {
@@ -118,12 +109,6 @@ func (a *Account) await(ctx context.Context, c *Claim, bytes int64) error {
 	a.lacking.Add(bytes)
 	a.grantLocked()
 	a.mu.Unlock()
-	select {
-	case <-w.granted:
-		return nil
-	default:
-	}
-	wait.Notify(a.wanted)
 	select {
 	case <-w.granted:
 		return nil

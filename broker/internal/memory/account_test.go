@@ -59,7 +59,7 @@ func TestAccount_OldestOverdraws(t *testing.T) {
 		synctest.Wait()
 		go func() { _ = old.Take(t.Context(), 500); order <- "old"; old.Close() }()
 		synctest.Wait()
-		if len(order) > 0 || !a.Scarce() || len(a.Wanted()) == 0 {
+		if len(order) > 0 || !a.Scarce() {
 			t.Fatalf("%d claims overdraw beside the first one; scarce: %v", len(order), a.Scarce())
 		}
 		take(t, a, 90).Close() // what fits does not wait for them
