@@ -42,7 +42,7 @@ const answerFactor = 8
 // A request must not wait for memory during a call, because the leader would hold the answer meanwhile.
 // So an answer that does not fit is dropped, and the request is sent again when it has the memory. Only a
 // request with an effect, which must not be repeated, waits in the call.
-func (r *routing) forward(leader int32, req kmsg.Request, repeatable bool) (_ kmsg.Response, err error) {
+func (r *routing) forward(leader int32, req kmsg.Request, repeatable bool) (kmsg.Response, error) {
 	request, err := json.Marshal(r.call.endpoints().origin())
 	if err != nil {
 		return nil, err
@@ -52,15 +52,6 @@ func (r *routing) forward(leader int32, req kmsg.Request, repeatable bool) (_ km
 		return nil, errUnencodable(req.Key())
 	}
 	request = append(append(request, '\n'), frame[4:]...)
-	// Many requests may wait for a turn, so they give back what they have paid for a response of this node.
-	prepaid := r.call.memory.paid
-	r.call.memory.claim.Release(prepaid)
-	r.call.memory.paid = 0
-	defer func() {
-		if err != nil { // This node may have to answer after all.
-			_ = r.call.memory.payResponse(prepaid) // if it fails, the connection has ended
-		}
-	}()
 	for {
 		body, lacked, err := r.callLeader(leader, request, repeatable)
 		if lacked > 0 {

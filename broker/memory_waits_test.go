@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -55,6 +56,51 @@ func TestWaits_ShareFetch(t *testing.T) {
 	if got := responseTo[*kmsg.ShareFetchResponse](w.pipeline, req).Topics[0].Partitions[0]; len(got.AcquiredRecords) != 1 {
 		t.Errorf("got %+v, want a record", got)
 	}
+}
+
+// TestWaits_Forwarded: requests that wait for their turn to be forwarded hold no memory for their responses, however
+// large the recent ones were.
+func TestWaits_Forwarded(t *testing.T) {
+	t.Parallel()
+	k := newBed(t, Options{})
+	b := k.running[k.follower(k.inSync())]
+	req := &kmsg.MetadataRequest{Version: 12}
+	for range callsMax {
+		b.cluster.calls <- struct{}{}
+	}
+	// Each request is above its free bytes, so the account shows that it has arrived.
+	req.Topics = slices.Repeat([]kmsg.MetadataRequestTopic{{Topic: new("orders")}}, 100)
+	b.apis[req.Key()].expected.learn(b.account.Max() / 2)
+	var clients []*pipeline
+	for range 4 {
+		before, p := b.account.Used(), newPipeline(t, b)
+		p.post(req)
+		until(t, "the request is decoded", func() bool { return b.account.Used() > before+freeBytes })
+		clients = append(clients, p)
+	}
+	if used := b.account.Used(); used > mib || b.account.Scarce() {
+		t.Errorf("the requests hold %d bytes, and wait for more: %t", used, b.account.Scarce())
+	}
+	for range callsMax {
+		<-b.cluster.calls
+	}
+	for _, p := range clients {
+		if resp := responseTo[*kmsg.MetadataResponse](p, req); len(resp.Topics) == 0 || len(resp.Topics[0].Partitions) == 0 {
+			t.Errorf("got %+v, want the topic", resp)
+		}
+	}
+}
+
+// TestWaits_JoinGroup: a member that waits for the others holds only what its group keeps.
+func TestWaits_JoinGroup(t *testing.T) {
+	b := limited(t, smallMemory)
+	req := &kmsg.JoinGroupRequest{Version: 3, Group: "g", SessionTimeoutMillis: 600_000, RebalanceTimeoutMillis: 600_000,
+		ProtocolType: "worker", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "p", Metadata: make([]byte, 50_000)}}}
+	roundTrip[*kmsg.JoinGroupResponse](newPipeline(t, b), req)
+	newPipeline(t, b).post(req)
+	until(t, "only the two members are charged", func() bool {
+		return b.groupMemory.Used() > 100_000 && b.account.Used() == b.groupMemory.Used()
+	})
 }
 
 // TestWaits_Full: without memory for a wait, a request is answered at once, and the next one is delayed.

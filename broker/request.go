@@ -53,9 +53,6 @@ func (q *request) setHeader(h header) {
 func (q *request) handle(a *api, body []byte) error {
 	q.call.metering = q.newMetering(a)
 	req, err := q.decode(a.layouts[q.header.version](), body)
-	if err == nil {
-		err = q.call.memory.payResponse(a.expected.get())
-	}
 	if err != nil {
 		q.chargeRefused()
 		return err
@@ -78,6 +75,12 @@ func (q *request) handle(a *api, body []byte) error {
 func (q *request) dispatch(req kmsg.Request) reply {
 	if answer, done := q.checkLeadership(req); done {
 		return answer
+	}
+	// A request that waits for a leader, or for its turn to be forwarded, must not hold this memory yet.
+	memory := &q.call.memory
+	memory.refused = memory.payResponse(q.api.expected.get())
+	if memory.refused != nil {
+		return noResponse
 	}
 	if q.api.leadership.routeOf(req) == toController && q.call.ctx.Err() == nil {
 		defer q.outlastClient()()
