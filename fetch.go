@@ -289,27 +289,14 @@ func (s *Store) poll(ctx context.Context, results []FetchResult, requests []Fetc
 	s.waits.Add(1)
 	p := s.newPoller(len(results), o.WaitMax)
 	defer s.endPoller(p)
-	pauser, pauses := o.Budget.(hook.Pauser)
 	for {
-		lacked, download := await(p.waits, results, o), pendingOf(results)
-		if pauses {
-			if !pauser.Pause() {
-				return results, nil
-			}
-			closeAll(results)
-			results = nil
-		}
-		missing, over, err := p.sleep(ctx, s, requests, o.Isolation, lacked, download)
-		if pauses {
-			pauser.Resume()
-		}
-		switch {
-		case err != nil:
+		lacked := await(p.waits, results, o)
+		missing, over, err := p.sleep(ctx, s, requests, o.Isolation, lacked, pendingOf(results))
+		if err != nil {
 			closeAll(results)
 			return nil, err
-		case pauses:
-			results = newResults(nil, requests)
-		case over && s.count(p.waits, requests, o.Isolation, missing) == lacked:
+		}
+		if over && s.count(p.waits, requests, o.Isolation, missing) == lacked {
 			return results, nil // nothing was added
 		}
 		closeAll(results)
@@ -317,6 +304,17 @@ func (s *Store) poll(ctx context.Context, results []FetchResult, requests []Fetc
 			return results, nil
 		}
 	}
+}
+
+// awaitMore is hook.AwaitMore.
+func (s *Store) awaitMore(ctx context.Context, results []FetchResult, requests []FetchRequest, o FetchOptions) error {
+	s.waits.Add(1)
+	p := s.newPoller(len(results), o.WaitMax)
+	defer s.endPoller(p)
+	lacked, download := await(p.waits, results, &o), pendingOf(results)
+	closeAll(results)
+	_, _, err := p.sleep(ctx, s, requests, o.Isolation, lacked, download)
+	return err
 }
 
 // sleep returns when the missing bytes may have arrived, a download has ended, or the time is over.

@@ -32,6 +32,7 @@ func init() {
 	}
 	hook.TopicDefaults = func(store any) any { return store.(*Store).defaults.Load() }
 	hook.FlusherTime = func(store any) time.Duration { return store.(*Store).catalog.JournalStats().Serial }
+	hook.AwaitMore = (*Store).awaitMore
 	hook.Shares = func(store any) any { return store.(*Store).shares }
 	hook.Catalog = func(store any) any { return store.(*Store).catalog }
 	hook.Offsets = func(store any) any { return store.(*Store).groups.offsets }

@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/fetchsession"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -37,22 +38,17 @@ func fetch(c *call, req *kmsg.FetchRequest) reply {
 		return ready(errorResponse(req, err))
 	}
 	f := c.newFetching(req, session)
-	resp := f.read(c.ctx, 0)
-	if resp == nil {
-		return noResponse // the connection has ended
-	}
+	resp := new(fetchResponse)
+	f.read(resp)
 	if f.enough(resp) {
 		return ready(f.complete(f.withinQuota(resp)))
 	}
-	f.pauses = c.memory.claim.Charged()
-	resp.release()
-	f.budget.release()
 	c.metering.postpone()
 	if end := c.conn.sessionEnd(); !end.IsZero() { // later records are not for this session
 		req.MaxWaitMillis = int32(min(int64(req.MaxWaitMillis), max(time.Until(end).Milliseconds(), 0)))
 	}
-	return later(func(ctx context.Context) kmsg.Response {
-		resp := f.await(ctx)
+	return later(func(context.Context) kmsg.Response {
+		f.await(resp)
 		f.recheck(resp, acls)
 		return f.complete(f.withinQuota(resp))
 	})
@@ -89,17 +85,39 @@ func refuseFetch(c *call, req *kmsg.FetchRequest, reason *refusal.Error) reply {
 	return ready(f.complete(resp))
 }
 
-// await reads when there are enough records or the client's wait has run out.
-func (f *fetching) await(ctx context.Context) *fetchResponse {
-	wait := time.Duration(f.req.MaxWaitMillis) * time.Millisecond
+var awaitMore = hook.AwaitMore.(func(*oncelog.Store, context.Context, []oncelog.FetchResult, []oncelog.FetchRequest,
+	oncelog.FetchOptions) error)
+
+// waitingPartitionBytes is what a Fetch and the store keep for a partition during a pause, without its topic's name.
+const waitingPartitionBytes = 240
+
+// await reads a response again when there are enough records or the client's wait has run out.
+func (f *fetching) await(resp *fetchResponse) {
+	o := oncelog.FetchOptions{Isolation: f.isolation(), BytesMin: int(f.req.MinBytes), BytesMax: f.bytesMax()}
+	deadline := time.Now().Add(milliseconds(f.req.MaxWaitMillis))
 	if f.byRecords() { // kafka-go rounds its wait down, and must not get a filler before its deadline
-		wait += time.Millisecond
+		deadline = deadline.Add(time.Millisecond)
 	}
-	if resp := f.read(f.conn.beginWait(f.role), wait); resp != nil {
-		return resp
+	f.req.Topics, f.req.ForgottenTopics = nil, nil
+	kept := 0
+	for i := range f.session.Partitions {
+		kept += waitingPartitionBytes + len(f.session.Partitions[i].Topic)
 	}
-	f.hurried = true // the broker stops, or the client is gone: it gets what there is now
-	return f.read(context.WithoutCancel(ctx), 0)
+	ctx := f.conn.beginWait(f.role)
+	for f.pause(kept, f.req.MaxWaitMillis) {
+		results := resp.results
+		resp.results = nil
+		o.WaitMax = time.Until(deadline)
+		// After an error the broker stops or the client is gone, and it gets what there is now.
+		f.hurried = awaitMore(f.store, ctx, results, f.asked, o) != nil
+		f.resume()
+		f.budget.release()
+		f.read(resp)
+		if f.hurried || !time.Now().Before(deadline) || f.enough(resp) {
+			return
+		}
+	}
+	f.hurried = true
 }
 
 // untilStop returns a context that also ends with the role.
@@ -117,7 +135,6 @@ type fetching struct {
 	asked   []oncelog.FetchRequest // their offsets move past batches without records
 	refused []error                // of the partitions in asked; nil: it is read
 	failed  bool
-	pauses  bool // it is large, so it keeps no results while it waits
 	hurried bool // the wait was ended early
 	budget  readBudget
 }
@@ -126,13 +143,17 @@ func (c *call) newFetching(req *kmsg.FetchRequest, s fetchsession.Request) *fetc
 	f := &fetching{call: c, req: req, session: s, budget: readBudget{request: &c.memory}}
 	f.asked, f.refused = make([]oncelog.FetchRequest, len(s.Partitions)), make([]error, len(s.Partitions))
 	var near racks
+	var name string
+	var ofTopic error
 	for i := range s.Partitions {
 		p := &s.Partitions[i]
-		name, err := c.topicName(p.Topic, p.ID, req.Version >= fetchByID)
-		if err == nil {
-			err = c.access.mayFetch(req, name)
+		if i == 0 || p.Topic != s.Partitions[i-1].Topic || p.ID != s.Partitions[i-1].ID {
+			name, ofTopic = c.topicName(p.Topic, p.ID, req.Version >= fetchByID)
+			if ofTopic == nil {
+				ofTopic = c.access.mayFetch(req, name)
+			}
 		}
-		tp := oncelog.TopicPartition{Topic: name, Index: p.Index}
+		tp, err := oncelog.TopicPartition{Topic: name, Index: p.Index}, ofTopic
 		if err == nil && p.LeaderEpoch >= 0 { // only in this request every negative epoch means none
 			err = c.checkEpoch(tp, p.LeaderEpoch)
 		}
@@ -155,40 +176,33 @@ func (c *call) newFetching(req *kmsg.FetchRequest, s fetchsession.Request) *fetc
 // readLeast is what a response may have if the memory of the broker is used up.
 const readLeast = 1 << 20
 
-// read reads all partitions, and waits for more records for at most wait. It returns nil if ctx
-// ends before. A partition for whose records there is no memory has errNoMemory. If that leaves
-// the response without records, read waits for memory.
-func (f *fetching) read(ctx context.Context, wait time.Duration) *fetchResponse {
-	o := oncelog.FetchOptions{BytesMin: int(f.req.MinBytes), WaitMax: wait, Budget: &f.budget, NoBucketWait: true}
-	if f.pauses {
-		o.Budget = (*pausingBudget)(f)
-	}
+// read reads all partitions into a response that has no open results. A partition for whose records there is no
+// memory has errNoMemory. If that leaves the response without records, read waits for memory.
+func (f *fetching) read(resp *fetchResponse) {
+	o := oncelog.FetchOptions{Isolation: f.isolation(), Budget: &f.budget, NoBucketWait: true}
 	// The kernel returns an error for a fault, while one in TLS or in another wrapper would end the process.
 	o.InPlace = f.conn.writesToKernel()
 	o.BytesMax = min(f.bytesMax(), max(f.memory.account.Room()/2, readLeast))
-	if f.req.IsolationLevel == 1 {
-		o.Isolation = oncelog.ReadCommitted
-	}
-	if f.failed {
-		o.WaitMax = 0
-	}
 	for {
-		results, err := f.store.Fetch(ctx, f.asked, o)
-		if err != nil {
-			f.budget.release()
-			return nil
-		}
-		resp := &fetchResponse{results: results}
+		*resp = fetchResponse{}
 		resp.Default()
-		if !f.revise(resp, &o) {
-			if f.budget.lacked == 0 || resp.recordBytes() > 0 || f.ctx.Err() != nil {
-				return resp
-			}
-			resp.release()
-			f.budget.await()
+		resp.results, _ = f.store.Fetch(context.Background(), f.asked, o) // Only a context or an unknown level can fail it.
+		if f.revise(resp, &o) {
+			continue
 		}
-		ctx, o.WaitMax = context.WithoutCancel(ctx), 0
+		if f.budget.lacked == 0 || resp.recordBytes() > 0 || f.ctx.Err() != nil {
+			return
+		}
+		resp.release()
+		f.budget.await()
 	}
+}
+
+func (f *fetching) isolation() oncelog.Isolation {
+	if f.req.IsolationLevel == 1 {
+		return oncelog.ReadCommitted
+	}
+	return oncelog.ReadUncommitted
 }
 
 // bytesMax returns how many bytes of records the client takes at most.
@@ -286,12 +300,17 @@ func (f *fetching) enough(resp *fetchResponse) bool {
 	if f.failed || f.req.MaxWaitMillis <= 0 || len(f.asked) == 0 {
 		return true
 	}
+	bytes := resp.recordBytes()
 	for i := range resp.results {
-		if r := &resp.results[i]; r.Err != nil || !f.byRecords() && f.needsFiller(i, r) {
+		r := &resp.results[i]
+		if r.Err != nil || !f.byRecords() && f.needsFiller(i, r) {
+			return true
+		}
+		if bytes > 0 && !f.isAtEnd(r.Fetched) { // A wait would add nothing, because the rest is left for the next response.
 			return true
 		}
 	}
-	return resp.recordBytes() >= min(int(f.req.MinBytes), int(f.req.MaxBytes))
+	return bytes >= min(int(f.req.MinBytes), int(f.req.MaxBytes), f.bytesMax())
 }
 
 // checkEpoch refuses a client that has another leader epoch than the partition.
@@ -299,11 +318,7 @@ func (r *role) checkEpoch(tp oncelog.TopicPartition, asked int32) error {
 	if asked == batch.None {
 		return nil
 	}
-	p, err := r.store.Find(tp)
-	if err != nil {
-		return err
-	}
-	current, err := r.leaderEpoch(p)
+	current, err := r.leaderEpoch(tp)
 	switch {
 	case err != nil:
 		return err

@@ -41,30 +41,3 @@ func (b *readBudget) await() {
 		b.paid = lacked
 	}
 }
-
-// pausingBudget is the readBudget of a fetch as a hook.Pauser.
-type pausingBudget fetching
-
-// waitingPartitionBytes is what a Fetch and the store keep for a partition during a pause, without its topic's name.
-const waitingPartitionBytes = 240
-
-// Take implements batch.Budget.
-func (f *pausingBudget) Take(bytes int) error { return f.budget.Take(bytes) }
-
-// Pause implements hook.Pauser.
-func (f *pausingBudget) Pause() bool {
-	bytes := 0
-	for i := range f.session.Partitions {
-		bytes += waitingPartitionBytes + len(f.session.Partitions[i].Topic)
-	}
-	if !f.pause(bytes, f.req.MaxWaitMillis) {
-		f.hurried = true
-		return false
-	}
-	f.budget.spent = 0 // The next read uses again what is paid.
-	f.req.Topics, f.req.ForgottenTopics = nil, nil
-	return true
-}
-
-// Resume implements hook.Pauser.
-func (f *pausingBudget) Resume() { f.resume() }

@@ -122,7 +122,7 @@ const seekBytes = 64 << 10
 // seekRecord moves a request past the batches without records at its offset. It stops at an error,
 // which the next read returns.
 func (f *fetching) seekRecord(asked *oncelog.FetchRequest, o oncelog.FetchOptions) {
-	o.WaitMax, o.InPlace, o.BytesMax = 0, false, seekBytes
+	o.InPlace, o.BytesMax = false, seekBytes
 	for more := true; more; f.budget.release() {
 		results, err := f.store.Fetch(f.ctx, []oncelog.FetchRequest{{TopicPartition: asked.TopicPartition, Offset: asked.Offset}}, o)
 		if err != nil {

@@ -129,10 +129,8 @@ func (c *call) describe(info oncelog.TopicInfo, operations bool) kmsg.MetadataRe
 		p := kmsg.NewMetadataResponseTopicPartition()
 		p.Partition, p.Replicas = i, placed.replicas(i)
 		p.ISR, p.Leader = p.Replicas, p.Replicas[0]
-		found, err := c.store.Find(oncelog.TopicPartition{Topic: info.Name, Index: i})
-		if err == nil {
-			p.LeaderEpoch, err = c.leaderEpoch(found)
-		}
+		epoch, err := c.leaderEpoch(oncelog.TopicPartition{Topic: info.Name, Index: i})
+		p.LeaderEpoch = epoch
 		if p.ErrorCode = refusal.CodeOf(err); p.ErrorCode == errorcode.UnknownTopicOrPartition {
 			continue // the topic was deleted meanwhile
 		}

@@ -87,7 +87,7 @@ func endOfTerm(p *oncelog.Partition, epoch, term int32) (log.EpochEnd, error) {
 // latest offset has the current epoch, also if it is the last stable one.
 func (r *role) listedEpoch(p *oncelog.Partition, timestamp, offset int64) (int32, error) {
 	if timestamp == latest {
-		return r.leaderEpoch(p)
+		return r.leaderEpoch(p.Name())
 	}
 	epoch, err := p.EpochFor(offset)
 	return max(epoch, 0), err

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/clientlog"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
@@ -97,12 +98,15 @@ func offsetsOf(store *oncelog.Store, tp oncelog.TopicPartition) (log.Frontiers, 
 }
 
 // leaderEpoch returns the current leader epoch of a partition.
-func (r *role) leaderEpoch(p *oncelog.Partition) (int32, error) {
-	if r.cluster != nil {
+func (r *role) leaderEpoch(tp oncelog.TopicPartition) (int32, error) {
+	l, err := hook.StoreLog(r.store, tp) // Store.Find would allocate, for each partition of a Fetch.
+	switch {
+	case l == nil:
+		return batch.None, err
+	case r.cluster != nil:
 		return r.epoch(), nil
 	}
-	epoch, err := p.EpochFor(math.MaxInt64)
-	return max(epoch, 0), err
+	return max(l.EpochFor(math.MaxInt64), 0), nil
 }
 
 // epoch returns the leader epoch of all partitions of a cluster, which is the term.

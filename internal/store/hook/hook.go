@@ -75,6 +75,11 @@ var TopicDefaults func(store any) any
 // from waiting for the disk.
 var FlusherTime func(store any) time.Duration
 
+// AwaitMore is the wait of Store.Fetch, for a caller that must hold no records meanwhile. It takes the store, a context,
+// and the results, requests and options of a fetch that has found too little. It closes the results, and returns when
+// the next fetch may find enough, after WaitMax, or with the error of the context.
+var AwaitMore any
+
 // Shares returns the *share.Coordinator of an *oncelog.Store. Call it as share.Of.
 var Shares func(store any) any
 
