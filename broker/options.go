@@ -91,7 +91,7 @@ type Options struct {
 	// a larger one. The default is 100 MiB.
 	RequestBytesMax int
 	// MemoryMax limits the memory that the broker holds for clients: requests, their decompressed
-	// records, responses, and groups with their records in flight. At the limit, requests wait, Fetch
+	// records, responses, and the members of groups. At the limit, requests wait, Fetch
 	// responses become smaller, and clients that stall lose their connection. One request at a time
 	// may exceed the limit. Fetches that wait for records, and their sessions, may take as much again.
 	// The default is 512 MiB, or RequestBytesMax if that is larger.
