@@ -304,6 +304,9 @@ func (l *Log) closeCleanly() error {
 	if err := l.checkDir(); err != nil {
 		return err
 	}
+	if err := l.writeScheduledIndexes(); err != nil {
+		return err
+	}
 	if l.isUntouched() {
 		if l.opening.unindexed {
 			_ = l.active.CreateIndexes() // nothing is lost without them, so they are not synced either

@@ -98,10 +98,38 @@ func (l *Log) sealSegment(s *segment.Segment) error {
 	return err
 }
 
-// repairIndexes writes the index files of sealed segments that are missing or wrong, and reports whether there was
+// scheduleIndexes has the indexes that a reader has found wrong written soon. An idle log may have no checkpoint.
+func (l *Log) scheduleIndexes() {
+	l.hasWrongIndexes.Store(true)
+	if !l.o.ReadOnly {
+		l.jobs.seal.Schedule()
+	}
+}
+
+// writeScheduledIndexes does that. The caller must hold maintainMu.
+func (l *Log) writeScheduledIndexes() error {
+	if !l.hasWrongIndexes.Swap(false) {
+		return nil
+	}
+	wrote, err := l.repairIndexes()
+	if !wrote {
+		l.hasWrongIndexes.Store(true)
+	}
+	if err != nil {
+		return l.unwritten("write the indexes of", err)
+	}
+	return nil
+}
+
+// repairIndexes writes the index files that are wrong, or missing for sealed segments, and reports whether there was
 // space for all. The caller must hold maintainMu.
 func (l *Log) repairIndexes() (wrote bool, err error) {
 	for _, s := range l.view.Load().segments {
+		if s.Contradicted.Swap(false) {
+			if err := l.replaceTxns(s); err != nil {
+				return false, err
+			}
+		}
 		if !s.LacksIndexes() {
 			continue
 		}

@@ -237,6 +237,7 @@ func (p *loader) openSegments() error {
 func (l *Log) indexRebuilt(file string, cause error) {
 	l.metrics.indexFallbacks.Add(1)
 	l.event(Event{Kind: EventIndexRebuilt, File: file, Err: cause})
+	l.scheduleIndexes()
 }
 
 // startFrontiers sets the frontiers of a loaded log. All of it is visible, unless the log is

@@ -59,6 +59,8 @@ type Log struct {
 	markRecorded  int64   // high watermark after a crash
 	loader        *loader // nil after Recover
 
+	hasWrongIndexes atomic.Bool // see scheduleIndexes
+
 	resetMu sync.Mutex // held while Reset has no segment for readers; see awaitReset
 
 	flushMu       flushLock

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 )
 
@@ -199,7 +200,8 @@ func (w *outcomeWalk) giveUpOne(id int64, cause error) {
 	delete(w.runs.ongoing, id)
 }
 
-// rebuildIndexes rebuilds the transaction indexes that the log contradicts.
+// rebuildIndexes rebuilds the transaction indexes that the log contradicts. That of an unsealed segment is in use by
+// appends and checkpoints, so it is left to maintenance.
 func (w *outcomeWalk) rebuildIndexes(v *view) {
 	wrong := map[int]bool{}
 	for _, t := range w.check.missing {
@@ -211,6 +213,39 @@ func (w *outcomeWalk) rebuildIndexes(v *view) {
 		}
 	}
 	for _, i := range slices.Sorted(maps.Keys(wrong)) {
-		v.segments[i].RebuildTxns(errIndexContradicted)
+		if s := v.segments[i]; s.Unsealed() {
+			s.Contradicted.Store(true)
+			w.l.scheduleIndexes()
+		} else {
+			s.RebuildTxns(errIndexContradicted)
+		}
 	}
+}
+
+// replaceTxns rebuilds the contradicted transaction index of a segment that was unsealed, and writes its file. Appends
+// continue meanwhile. If the log cannot be read, the old index stays. The caller must hold maintainMu.
+func (l *Log) replaceTxns(s *segment.Segment) error {
+	if !s.Unsealed() {
+		s.RebuildTxns(errIndexContradicted)
+		return nil
+	}
+	txns, end, err := l.scanTxns(s.Base, func(t *producerstate.Table, _ []*segment.Segment, from, to int64, done func(producerstate.CompletedTxn) error) error {
+		return l.replay(t, from, to, done) // Unlike the files, this has the write buffer too.
+	})
+	if err == nil {
+		l.appendMu.Lock()
+		err = s.ReplaceTxns(txns, end)
+		l.appendMu.Unlock()
+	}
+	if err != nil {
+		l.reportMaintenance("rebuilding "+s.Path(segment.KindTxnIndex), err)
+		return nil
+	}
+	l.indexRebuilt(s.Path(segment.KindTxnIndex), errIndexContradicted)
+	_, err = l.writeIndexes(s, func() error {
+		_, err := s.FlushTxnIndex()
+		return err
+	})
+	l.unsyncedNames.Add(1)
+	return err
 }

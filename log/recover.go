@@ -326,10 +326,11 @@ func (p *loader) makeDurable() error {
 	if err != nil && (p.epochsWrong() || !p.leavesToCheckpoint(err)) {
 		return err
 	}
-	if !l.o.Clean {
+	hasRebuilt := len(p.plan.Rebuilt) > 0
+	if !l.o.Clean || hasRebuilt {
 		l.unsyncedNames.Add(1)
 	}
-	if !l.o.Clean && !p.idle {
+	if (!l.o.Clean && !p.idle) || hasRebuilt {
 		l.indexed[l.active.Base] = -indexLagMax // The files may have entries of batches that are lost.
 		if _, err := l.writeAllIndexes(l.active); err != nil {
 			return err

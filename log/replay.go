@@ -100,22 +100,31 @@ func replayer(t *producerstate.Table, from, to, now int64, done func(producersta
 
 // rebuildTxns rebuilds the transaction index of a sealed segment.
 func (l *Log) rebuildTxns(base, size int64) (*index.Txn, error) {
+	txns, _, err := l.scanTxns(base, l.replayForIndex)
+	return txns, err
+}
+
+// replayFunc applies the batches of [from, to), which some segments have, to a table.
+type replayFunc func(t *producerstate.Table, segments []*segment.Segment, from, to int64, done func(producerstate.CompletedTxn) error) error
+
+// scanTxns returns the aborted transactions of a segment, and the offset up to which it has read the log.
+func (l *Log) scanTxns(base int64, replay replayFunc) (*index.Txn, int64, error) {
 	txns := index.NewTxn(base)
+	end := l.front.LogEnd() // first, because the log may roll
 	v := l.view.Load()
 	i := v.find(base)
 	if i < 0 || v.segments[i].Base != base {
-		return nil, segment.ErrGone
+		return nil, 0, segment.ErrGone
 	}
-	end := l.front.LogEnd()
 	if i+1 < len(v.segments) {
 		end = v.segments[i+1].Base
 	}
 	t, from, err := l.snapshotBelow(v.segments[0].Base, base)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	first := max((&view{v.segments[:i+1]}).find(from), 0)
-	err = l.replayForIndex(t, v.segments[first:i+1], from, end, func(c producerstate.CompletedTxn) error {
+	err = replay(t, v.segments[first:i+1], from, end, func(c producerstate.CompletedTxn) error {
 		if c.Commit || c.Last < base {
 			return nil
 		}
@@ -124,7 +133,7 @@ func (l *Log) rebuildTxns(base, size int64) (*index.Txn, error) {
 	if bad, ok := errors.AsType[*CorruptionError](err); ok { // it is unknown which transactions were aborted in the segment
 		bad.ReadableFrom = v.after(v.segments[i])
 	}
-	return txns, err
+	return txns, end, err
 }
 
 // snapshotBelow does the same as newestSnapshot for readers. It lists the directory, because

@@ -155,6 +155,9 @@ func (l *Log) maintain() error {
 	if err := l.sealAll(); err != nil {
 		return err
 	}
+	if err := l.writeScheduledIndexes(); err != nil {
+		return err
+	}
 	return l.advance.prepare()
 }
 

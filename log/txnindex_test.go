@@ -1,6 +1,7 @@
 package log
 
 import (
+	"bytes"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -117,4 +118,61 @@ func TestTxnIndex_RebuildInterrupted(t *testing.T) {
 			x.ok(x.l.Abandon())
 		}
 	}
+}
+
+// An index that a reader or the startup has found wrong is right on the disk afterwards, also if the log stays idle.
+func TestIndex_RebuiltOnDisk(t *testing.T) {
+	origin := newMachine(t, small)
+	for len(origin.names(".txnindex")) < 3 || origin.l.active.Size() == 0 || !origin.hasAbortedInActive() {
+		origin.ok(origin.append())
+		origin.ok(origin.checkpoint())
+	}
+	origin.ok(origin.close())
+	origin.kill()
+	steps := map[string]func(*machine){
+		"background work": func(m *machine) { m.o.Workers.Run() },
+		"close":           func(m *machine) { m.ok(m.close()) },
+		"appends":         func(m *machine) { m.ok(m.appendMany(30)); m.ok(m.close()) },
+	}
+	for _, name := range origin.names("index") {
+		whole := origin.read(name)
+		damaged := append(slices.Clone(whole), 0xff)
+		damaged[0] = 0xff
+		if strings.HasSuffix(name, ".txnindex") { // It looks valid without its last entry.
+			damaged = whole[:len(whole)-index.TxnEntrySize]
+		}
+		for then, step := range steps {
+			m := origin.on(origin.mem.KillClone())
+			m.write(name, damaged)
+			if name == slices.Max(origin.names(".index")) { // Startup silently continues after its last valid entry.
+				m.remove(name)
+			}
+			m.o.Workers = ManualWorkers()
+			m.ok(m.open())
+			_, err := m.l.Aborted(0, m.end())
+			m.ok(err)
+			step(m)
+			if len(m.eventsOf(EventIndexRebuilt)) == 0 {
+				t.Errorf("%s, then %s: no index is reported as rebuilt", name, then)
+			}
+			m.kill()
+			if got := m.read(name); bytes.Equal(got, damaged) || (strings.HasSuffix(name, ".txnindex") && !bytes.HasPrefix(got, whole)) {
+				t.Errorf("%s, then %s: the file has %x, and had %x before the damage", name, then, got, whole)
+			}
+			if report := m.verifyAsLeft(); len(report.Findings) > 0 && then != "background work" {
+				t.Errorf("%s, then %s: verify finds %+v", name, then, report.Findings)
+			}
+			m.ok(m.open())
+			m.compare()
+			if again := m.eventsOf(EventIndexRebuilt); len(again) > 0 {
+				t.Errorf("%s, then %s: the next startup reports %v", name, then, again)
+			}
+		}
+	}
+}
+
+func (m *machine) hasAbortedInActive() bool {
+	first, err := m.l.active.AbortedMin()
+	m.ok(err)
+	return first < m.end()
 }

@@ -25,14 +25,39 @@ type LostOutcome struct {
 func txnSumOf(content []byte) uint64 { return 1<<32 | uint64(crc32.ChecksumIEEE(content)) }
 
 // RebuildTxns rebuilds the transaction index of a sealed segment after the log has contradicted it,
-// as RebuildIndexes does with the others. For an unsealed segment it only reports the cause.
+// as RebuildIndexes does with the others.
 func (s *Segment) RebuildTxns(cause error) {
 	h, err := s.Acquire()
 	if err != nil {
 		return // the readers of this segment get the error
 	}
 	defer h.Release()
-	if s.Unsealed() || s.rebuildIndexes(true) {
+	if s.rebuildIndexes(true) {
 		s.report([]unusable{{s.Path(KindTxnIndex), cause}})
 	}
+}
+
+// ReplaceTxns gives an unsealed segment a transaction index that was rebuilt up to an offset, and adds the later
+// entries to it. The next flush writes a new file. Only the writer may call it, and no flush may be in progress.
+func (s *Segment) ReplaceTxns(rebuilt *index.Txn, until int64) error {
+	a := s.active
+	for i := range a.txns.Len() {
+		if t := a.txns.At(i); t.Last >= until {
+			if err := rebuilt.Append(t); err != nil {
+				return err
+			}
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	old := s.handle.Load()
+	if old == nil {
+		return ErrGone
+	}
+	h := &Handle{File: old.File, Offsets: old.Offsets, Times: old.Times, Txns: rebuilt, writable: old.writable, borrowed: old}
+	h.refs.Store(1)
+	s.handle.Store(h)
+	a.txns = rebuilt
+	a.written[KindTxnIndex-KindOffsetIndex] = -1
+	return nil
 }

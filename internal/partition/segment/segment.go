@@ -81,6 +81,8 @@ type Segment struct {
 	// Outcomes is set by the log that loads the segment; nil: the indexes have all
 	// outcomes.
 	Outcomes atomic.Pointer[Outcomes]
+	// Contradicted is set by the log while the transaction index waits for ReplaceTxns.
+	Contradicted atomic.Bool
 
 	timesMu sync.Mutex // leaf
 	times   *Times     // immutable once set for a sealed segment
@@ -103,6 +105,7 @@ type Handle struct {
 	refs     atomic.Int32 // 0: closed
 	mappings []vfs.Mapping
 	writable *writableFile // the file behind File, for an unsealed segment
+	borrowed *Handle       // the earlier handle that owns the file, or nil; see ReplaceTxns
 }
 
 // logFile returns the file without the write buffer in front of it.
@@ -147,6 +150,9 @@ func (h *Handle) end() error {
 }
 
 func (h *Handle) close() error {
+	if h.borrowed != nil {
+		return h.borrowed.end()
+	}
 	var err error
 	for _, m := range h.mappings {
 		err = errors.Join(err, m.Close())
@@ -231,7 +237,7 @@ func (s *Segment) openOnce() (opened bool, rebuilt []unusable, err error) {
 		rebuilt, err = nil, replaced
 	}
 	if err != nil {
-		return false, rebuilt, errors.Join(fmt.Errorf("open segment %d: %w", s.Base, err), h.Release())
+		return false, nil, errors.Join(fmt.Errorf("open segment %d: %w", s.Base, err), h.Release())
 	}
 	s.handle.Store(h)
 	if len(rebuilt) > 0 {
