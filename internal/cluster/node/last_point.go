@@ -41,7 +41,8 @@ func (k *keeper) pointObstacle() error {
 		return context.DeadlineExceeded
 	}
 	led := make(chan bool, 1)
-	if k.keeping.Err() == nil && k.inLoop(k.keeping, func(l *loop) { led <- !l.leaving && l.raft.BasicStatus().Lead != 0 }) && <-led {
+	ask := func(l *loop) { led <- !l.leaving && l.raft != nil && l.raft.BasicStatus().Lead != 0 }
+	if k.keeping.Err() == nil && k.inLoop(k.keeping, ask) && <-led {
 		return oncelog.ErrNotLeader
 	}
 	return nil

@@ -70,15 +70,16 @@ type loop struct {
 	suspect  *suspect
 	ranOff   bool // see planRunoff
 
-	proposals proposals
-	flushes   flushes
-	contacts  contacts
-	trust     trust
-	erasure   erasure
-	gain      gain
-	report    report
-	nextTick  time.Time
-	ticks     int
+	commitWait commitWait
+	proposals  proposals
+	flushes    flushes
+	contacts   contacts
+	trust      trust
+	erasure    erasure
+	gain       gain
+	report     report
+	nextTick   time.Time
+	ticks      int
 }
 
 // run runs the loop until the node stops, and returns the error of the last write.
@@ -184,6 +185,10 @@ func (l *loop) tick() error {
 	l.forgetLostLeader()
 	if err := l.drain(); err != nil {
 		return err
+	}
+	l.watchCommits()
+	if l.raft == nil {
+		return nil
 	}
 	if l.isLeader() {
 		l.watchFollowers()

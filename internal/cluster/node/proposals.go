@@ -120,8 +120,8 @@ func (ps *proposals) drop() {
 	*ps = proposals{}
 }
 
-// endStalledTerm deposes the store if a proposal has waited too long. The node stays Raft's leader,
-// and promotes its store again once the entry is committed.
+// endStalledTerm deposes the store if a proposal has waited too long. Unless watchCommits gives up the lead, the node
+// promotes its store again once the entry is committed.
 func (l *loop) endStalledTerm() {
 	if len(l.proposals.inFlight) == 0 {
 		return

@@ -128,6 +128,7 @@ func (l *loop) newGreeting(h holding) *protocol.Greeting {
 	}
 	g.Written = l.pace.written.Load()
 	g.SlowCopy = l.gain.losing
+	g.Patience = l.commitWait.patience
 	l.mu.Lock()
 	g.Info = l.info
 	l.mu.Unlock()

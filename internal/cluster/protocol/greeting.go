@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/clock"
 )
@@ -65,6 +66,9 @@ type Greeting struct {
 
 	// Lacks is how many entries its store is known to lack for being as of one instant. Release 0.5.0 sends none.
 	Lacks uint64 `json:"lacks,omitempty"`
+
+	// Patience is how long a leader should wait for a commit before it gives up. Release 0.6.0 sends none.
+	Patience time.Duration `json:"patience,omitempty"`
 
 	Version   string `json:"version,omitempty"`
 	LevelMax  int    `json:"levelMax"`

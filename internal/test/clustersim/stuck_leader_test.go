@@ -1,0 +1,136 @@
+package clustersim
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/oncelog/oncelog/internal/cluster/node"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
+)
+
+const givesUp = "gives up the lead"
+
+func isLarge(message []byte) bool { return len(message) > 4000 }
+
+func (w *world) isAppend(message []byte) bool {
+	_, m, err := protocol.DecodeMessage(message)
+	w.must(err)
+	return m.GetType() == pb.MsgApp
+}
+
+func (w *world) term() (term int32) {
+	for _, p := range w.processes() {
+		term = max(term, p.node.Status().Term)
+	}
+	return term
+}
+
+// The heartbeats of the leader arrive, and its entries do not. The fault then moves to each new leader.
+func TestStuckLeader_IsReplaced(t *testing.T) {
+	for name, c := range map[string]struct {
+		nodes int32
+		lost  func(w *world, message []byte) bool
+	}{
+		"large packets":         {3, func(_ *world, message []byte) bool { return isLarge(message) }},
+		"large packets of five": {5, func(_ *world, message []byte) bool { return isLarge(message) }},
+		"all entries":           {3, (*world).isAppend},
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, func(w *world) {
+				w.found(c.nodes)
+				m := newModel(w)
+				p := m.newProducer("writer")
+				for range 2 {
+					stuck, began := w.leader(), w.now
+					w.drops = func(from *process, to string, message []byte) bool {
+						return (from == stuck || to == stuck.address) && c.lost(w, message)
+					}
+					p.write(events[0], "", 20_000)
+					if took := w.now.Sub(began); took > 15*time.Second || !stuck.saw(node.EventWaiting, givesUp) {
+						w.fail("the write has taken %v, or the leader has not said why", took)
+					}
+					term := w.term()
+					w.sleep(90 * time.Second)
+					p.write(events[0], "", 20_000)
+					if w.term() != term {
+						w.fail("the node with the fault has disturbed its successor")
+					}
+					w.drops = nil
+					w.awaitSync()
+				}
+				m.check()
+			})
+		})
+	}
+}
+
+// A new leader has no store that leads before its first entry is committed.
+func TestStuckLeader_FromItsElection(t *testing.T) {
+	play(t, func(w *world) {
+		m, p := running3(w)
+		stuck := w.followers()[0]
+		w.drops = func(from *process, _ string, message []byte) bool { return from == stuck && w.isAppend(message) }
+		leader := w.leader()
+		_ = leader.run(5*time.Second, func() error { return leader.node.Transfer(ctx, stuck.number) }) // It may wait for that store.
+		w.await(15*time.Second, "the new leader gives up", func() bool { return stuck.saw(node.EventWaiting, givesUp) })
+		p.writeSome(2)
+		w.drops = nil
+		m.check()
+	})
+}
+
+// No other node could commit either, so an election would only add to the outage.
+func TestStuckLeader_StaysWithoutAnotherMajority(t *testing.T) {
+	play(t, func(w *world) {
+		m, p := running3(w)
+		w.followers()[0].stop()
+		term := w.term()
+		w.drops = func(_ *process, _ string, message []byte) bool { return isLarge(message) }
+		w.after(time.Minute, func() { w.drops = nil })
+		p.write(events[0], "", 20_000)
+		if w.term() != term {
+			w.fail("the term has changed from %d to %d", term, w.term())
+		}
+		w.startAll()
+		m.check()
+	})
+}
+
+// Every node needs the same long time to pass a large entry on.
+func TestSlowCluster_KeepsItsLeader(t *testing.T) {
+	for delay, changesMax := range map[time.Duration]int32{8 * time.Second: 0, 15 * time.Second: 1, 35 * time.Second: 2} {
+		t.Run(fmt.Sprint(delay), func(t *testing.T) {
+			play(t, func(w *world) {
+				m, p := running3(w)
+				first := w.term()
+				type attempt struct {
+					term  int32
+					write int
+				}
+				began, now := map[attempt]time.Time{}, attempt{}
+				w.drops = func(from *process, _ string, message []byte) bool {
+					if !isLarge(message) {
+						return false
+					}
+					now.term = from.node.Status().Term
+					if began[now].IsZero() {
+						began[now] = w.now
+					}
+					return w.now.Sub(began[now]) < delay
+				}
+				for now.write = range 4 {
+					p.write(events[0], "", 20_000)
+					w.sleep(time.Duration(now.write) * time.Minute)
+				}
+				if changes := w.term() - first; changes > changesMax {
+					w.fail("the leader has changed %d times, want at most %d", changes, changesMax)
+				}
+				w.drops = nil
+				m.check()
+			})
+		})
+	}
+}
