@@ -32,7 +32,12 @@ type contact struct {
 	said  *protocol.Greeting // nil: nothing has ever answered
 	heard time.Time          // when the loop of that node was last seen to run
 	err   error              // of the last greeting or the connection
+
+	movedAt time.Time // when that node last returned, or reported that it needs other entries than before
 }
+
+// neverHeard stands for the contact of a member that has not answered since startup.
+var neverHeard = &contact{said: &protocol.Greeting{}}
 
 var (
 	errNotAsked = errors.New("it has not answered yet")
@@ -64,6 +69,9 @@ func (c *contacts) answer(address string, now time.Time) *protocol.Greeting {
 // update takes a greeting of the node at the address, unless it has a later one.
 func (x *contact) update(g *protocol.Greeting, now time.Time) {
 	if x.said == nil || x.said.Started != g.Started || x.said.Serial < g.Serial {
+		if now.Sub(x.heard) > contactTimeout || x.said.Needs != g.Needs {
+			x.movedAt = now
+		}
 		x.said, x.heard = g, now
 	}
 }
@@ -204,18 +212,18 @@ func (l *loop) replicaOf(m protocol.Member) *protocol.Greeting {
 	return nil
 }
 
-// neededByOthers returns the index up to which no other member needs entries.
-func (l *loop) neededByOthers() uint64 {
+// neededBy returns the index up to which some of the other members need no entries. A member that has never
+// answered needs all of them.
+func (l *loop) neededBy(counts func(*contact) bool) uint64 {
 	needs := uint64(math.MaxUint64)
 	for _, m := range l.state.Members.List {
-		if m.Node == l.o.Node || m.Replica == 0 {
-			continue
-		}
 		x, _ := l.contactOf(m)
 		if x == nil {
-			return 0
+			x = neverHeard
 		}
-		needs = min(needs, x.said.Needs)
+		if m.Node != l.o.Node && m.Replica != 0 && counts(x) {
+			needs = min(needs, x.said.Needs)
+		}
 	}
 	return needs
 }

@@ -58,7 +58,10 @@ func (n *Node) writePaced(ctx context.Context, s *stream, extra *allowance, b []
 		return err
 	}
 	for len(b) > 0 {
-		size, pause := n.pace.next(extra, len(b))
+		size, pause := len(b), time.Duration(0)
+		if extra == nil || n.Status().Tolerates >= 0 { // Without a majority in sync, the clients may be waiting for this copy.
+			size, pause = n.pace.next(extra, len(b))
+		}
 		if pause > 0 && !n.tasks.sleep(ctx, pause) {
 			return ctx.Err()
 		}
@@ -213,52 +216,20 @@ func (k *keeper) pullFrom(node int32, index uint64, got func(int), do func(conte
 func (k *keeper) copyStore(index uint64) {
 	k.endRole()
 	k.setState(StateOpening)
-	err := k.overtakeLog(func() error { return k.pullStore(index) })
+	err := k.overtakeLog(func() error {
+		return k.pull("the store", index, func(ctx context.Context, p replica.Peer) error {
+			_, err := k.store.Copy(ctx, p)
+			return err
+		})
+	})
 	if err != nil {
 		k.setState(StateOpening)
+		k.inLoop(k.keeping, (*loop).unblockLeader)
 		k.pause(fmt.Sprintf("a copy of the store: %v", err))
 		return
 	}
 	k.hold(func(h *holding) { h.copies, h.checkpoint, h.trouble = h.copies+1, k.store.Applied(), "" })
 	k.setState(StateOpening)
-}
-
-// pullStore makes one attempt at a copy. A leader that cannot commit without this node must not wait for a better
-// source, so the node then accepts one that is behind its goal. If it has to refuse that too, or lacks the space, it
-// takes the leader's offer first, and copies afterwards.
-func (k *keeper) pullStore(index uint64) error {
-	isStuck := false // It covers all sources, because pull returns only the error of the last one.
-	pull := func(what string, index uint64, copyFrom func(context.Context, replica.Peer) (uint64, error)) error {
-		isStuck = false
-		return k.pull(what, index, func(ctx context.Context, p replica.Peer) error {
-			_, err := copyFrom(ctx, p)
-			isStuck = isStuck || errors.Is(err, replica.ErrBehind) || errors.Is(err, replica.ErrFull)
-			return err
-		})
-	}
-	err := pull("the store", index, k.store.Copy)
-	offer, blocks := k.blocksLeader()
-	if err == nil || k.keeping.Err() != nil || !blocks {
-		return err
-	}
-	if k.store.Err() == nil {
-		err = pull("the store as far as the leader knows it", offer, k.store.CopyEarlier)
-		_, blocks = k.blocksLeader()
-	}
-	if err != nil && isStuck && blocks {
-		k.inLoop(k.keeping, func(l *loop) { l.takeOfferBeforeCopy(offer) })
-	}
-	return err
-}
-
-// blocksLeader reports whether a leader that has not committed an entry of its term waits for a copy to this node,
-// and returns the index of its offer. Such a leader has all committed entries, but may not know that the last ones
-// are committed. If an interrupted copy has brought parts of those, no node applies them before this one has joined.
-func (k *keeper) blocksLeader() (offer uint64, blocks bool) {
-	p, h := k.shared()
-	s := k.Status()
-	leader, known := s.Member(s.Leader)
-	return p.offer, p.offer > h.checkpoint && known && leader.State == StateFollower
 }
 
 // heal repairs the damaged partitions. The others stay readable.

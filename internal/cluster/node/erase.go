@@ -2,7 +2,6 @@ package node
 
 import (
 	"errors"
-	"math"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
@@ -12,12 +11,13 @@ import (
 // store has removed records, the node therefore continues the log in a new file, has the store record its
 // index, and deletes all earlier files.
 const (
-	// eraseInterval is the shortest time between two erasures, and between startup and the first one. A
-	// longer ErasureTime of the store extends it, and leaves eraseMargin for the work.
+	// eraseInterval is the shortest time between two erasures, and between startup and the first one. It is also the
+	// shortest time for which an erasure waits for a member that is down, which then needs a copy.
 	eraseInterval = 10 * time.Second
-	eraseMargin   = 5 * time.Second
-	// eraseAbsence is how long an erasure waits for a member that is down. That member then needs a copy.
-	eraseAbsence = 10 * time.Second
+	// eraseMargin is the part of the store's ErasureTime that is left for the work.
+	eraseMargin = 5 * time.Second
+	// eraseAbsenceMax is the longest time for which an erasure waits for such a member.
+	eraseAbsenceMax = 10 * time.Minute
 	// eraseWaitMax is how long it waits for a member that is catching up. A copy is followed by the entries
 	// that were committed meanwhile, so without them a large store would never catch up.
 	eraseWaitMax = time.Hour
@@ -44,6 +44,14 @@ func (w *removalWatch) look(n *Node, o *opening) {
 	}
 }
 
+// erasureTimes divides the time within which the store promises to erase a record. A removal waits for the interval
+// until an erasure begins, and that erasure waits for a member that is down until it has been absent for long.
+func (l *loop) erasureTimes() (interval, absence time.Duration) {
+	promised := l.o.Store.ErasureTime - eraseMargin
+	absence = max(eraseInterval, min(promised/2, eraseAbsenceMax))
+	return max(eraseInterval, promised-absence), absence
+}
+
 // beginErasure begins an erasure if one is due.
 func (l *loop) beginErasure() error {
 	e := &l.erasure
@@ -54,7 +62,7 @@ func (l *loop) beginErasure() error {
 	_, h := l.shared()
 	// A copy can replace records too. The log may get those only later, while it catches up with the store.
 	removals := h.removals + h.copies + h.heals
-	interval := max(eraseInterval, l.o.Store.ErasureTime-eraseMargin)
+	interval, _ := l.erasureTimes()
 	if l.now.Sub(l.started) < interval || l.now.Sub(e.began) < interval || l.state.StoreAhead || removals == e.removals {
 		return nil
 	}
@@ -84,11 +92,6 @@ func (l *loop) erasable() uint64 {
 	if e.upTo == 0 || l.now.Sub(e.began) > eraseWaitMax {
 		return e.upTo
 	}
-	needs := uint64(math.MaxUint64)
-	for _, m := range l.state.Members.List {
-		if x, _ := l.contactOf(m); m.Node != l.o.Node && m.Replica != 0 && x != nil && l.now.Sub(x.heard) < eraseAbsence {
-			needs = min(needs, x.said.Needs)
-		}
-	}
-	return min(e.upTo, needs)
+	_, absence := l.erasureTimes()
+	return min(e.upTo, l.neededBy(func(x *contact) bool { return l.now.Sub(x.heard) < absence }))
 }

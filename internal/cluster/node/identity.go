@@ -179,12 +179,17 @@ func (l *loop) takeOffer() {
 	}
 }
 
-// takeOfferBeforeCopy passes the snapshot with an index to Raft although the store lacks it, if its leader had
-// committed nothing in its term. That is safe because a majority without this node has the entries up to it. As after
-// the loss of old entries, the log then takes new ones, and the store applies none before it has been copied.
-func (l *loop) takeOfferBeforeCopy(index uint64) {
-	meta := l.offer.GetSnapshot().GetMetadata()
-	if l.offer == nil || meta.GetIndex() != index || meta.GetTerm() == l.offer.GetTerm() {
+// unblockLeader runs after a copy has failed, for whatever reason. A new leader has all committed entries, but learns
+// that its last ones are committed only by committing one of its own. It may need this node for that, and until then no
+// source may be far enough for this node. So the node passes the snapshot to Raft although its store lacks it.
+//
+// That is safe because a majority without this node has the entries up to the snapshot. As after the loss of old
+// entries, the log then takes new ones, and the store applies none before it has been copied.
+func (l *loop) unblockLeader() {
+	s := l.Status()
+	leader, _ := s.Member(s.Leader)
+	hasCommitted := l.offer.GetSnapshot().GetMetadata().GetTerm() == l.offer.GetTerm() // in its term, before the offer
+	if l.offer == nil || hasCommitted || leader.State != StateFollower || l.leaving {
 		return
 	}
 	l.event(EventCopy, "node %d takes entries before it has copied the store, because the leader cannot commit without it", l.o.Node)

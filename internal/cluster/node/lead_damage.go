@@ -54,7 +54,8 @@ func (l *loop) warnOfSoleDamage() {
 	if lacking > 0 {
 		l.warn(EventDamage, fmt.Sprintf("node %d is the only voter, and no other node gets a vote, because none can copy its damaged partitions. "+
 			"If that lasts with all nodes running, stop them, run 'oncelog cluster detach' and 'oncelog repair' on node %[1]d, "+
-			"and start a new cluster from it", l.o.Node))
+			"and start a new cluster from it. Give the other nodes new directories, and keep their old ones until they are in sync. "+
+			"If you delete the damaged topic instead, or its segment expires, the nodes continue within ten minutes", l.o.Node))
 	}
 }
 

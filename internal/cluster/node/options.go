@@ -48,7 +48,7 @@ type Options struct {
 	// The rest is for tests and simulations.
 
 	CheckpointBytes int64     // of entries, after which the store records its index; 0: 256 MiB
-	KeepBytes       int64     // of the Raft log, for members that are behind; 0: 1 GiB
+	KeepBytes       int64     // of the Raft log, for members that are down; 0: 1 GiB
 	LogFileBytes    int64     // of a file of the Raft log; 0: 64 MiB
 	LevelMax        int       // 0: LevelMax
 	Scheduler       Scheduler // nil: goroutines and the machine's clock

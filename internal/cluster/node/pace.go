@@ -22,7 +22,7 @@ const (
 // A copy has the store as of one instant. If the others have trimmed the entries after that instant when it ends,
 // the target needs another round. With a fixed rate below that of the writes, each round would be longer than the
 // last. Each target therefore gets as many bytes outside the limit as the cluster has written since its first round
-// began, so its backlog shrinks at the rate of the limit. Keeping all entries instead could fill the disks.
+// began, so its backlog shrinks at the rate of the limit. Keeping all entries for any time instead could fill the disks.
 type pacer struct {
 	// Set by newPacer.
 	now      func() time.Time

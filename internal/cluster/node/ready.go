@@ -3,6 +3,7 @@ package node
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
@@ -170,9 +171,28 @@ func (l *loop) trim() error {
 	if l.isLow(h.free) || l.raft == nil {
 		spare = l.o.LogFileBytes
 	} else {
-		upTo = min(upTo, max(l.neededByOthers(), l.log.Within(l.o.KeepBytes), l.erasable()))
+		upTo = min(upTo, max(l.dispensable(h.free), l.erasable()))
 	}
 	return l.log.Trim(upTo, spare)
+}
+
+// catchUpWaitMax is how long the log waits for a running member that gets no further, as during one round of a copy.
+// It limits the memory for the entries, and the space that a stuck member takes. Longer rounds shrink; see pacer.
+const catchUpWaitMax = 10 * time.Minute
+
+// dispensable returns the index up to which the other members need no entries, or must do without them. The log keeps
+// Options.KeepBytes for any member. A member that is catching up would need one copy after the other if a round took
+// longer than that lasts, so for it the log may grow until it is as large as the free space that is left.
+func (l *loop) dispensable(free int64) uint64 {
+	catchingUp := l.neededBy(func(x *contact) bool {
+		runs := l.now.Sub(x.heard) < roundGap && (x.err == nil || x.said.State == StateCopying) // A busy disk may delay its greetings.
+		return runs && l.now.Sub(x.movedAt) < catchUpWaitMax && !l.isLow(x.said.FreeBytes)
+	})
+	if free >= 0 {
+		catchingUp = max(catchingUp, l.log.Within(free-l.o.FreeBytesMin))
+	}
+	all := l.neededBy(func(*contact) bool { return true })
+	return max(all, min(catchingUp, l.log.Within(l.o.KeepBytes)))
 }
 
 // storage is the node file and the log as Raft reads them.

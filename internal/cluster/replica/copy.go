@@ -36,18 +36,9 @@ func (r *Replica) Source() *Source { return r.member.Source() }
 //
 // After an error or a crash, what was copied is kept: check Err, and call Copy again.
 //
-// Errors: ErrBehind, ErrFull, ErrOtherCluster, those of the peer and of the file system.
+// Errors: ErrBehind, ErrOtherCluster, those of the peer and of the file system.
 func (r *Replica) Copy(ctx context.Context, p Peer) (index uint64, err error) {
 	if index, err = r.member.Copy(ctx, p); err != nil {
-		return 0, err
-	}
-	return index, r.stores.Refresh(ctx)
-}
-
-// CopyEarlier is Copy, and also accepts a source that has not reached Goal. The member then stays in transit until
-// it has applied the entries up to Goal, and cannot be rolled back meanwhile.
-func (r *Replica) CopyEarlier(ctx context.Context, p Peer) (index uint64, err error) {
-	if index, err = r.member.CopyEarlier(ctx, p); err != nil {
 		return 0, err
 	}
 	return index, r.stores.Refresh(ctx)

@@ -28,7 +28,6 @@ var (
 	ErrHasData      = errors.New("replica: a directory with topics cannot join a cluster")
 	ErrOtherCluster = catalog.ErrOtherCluster // the directory or the source belongs to another cluster
 	ErrBehind       = catalog.ErrBehind       // the source of a copy has applied less than its target
-	ErrFull         = catalog.ErrFull         // the target of a copy has no space for it
 	ErrUnknownEntry = quorum.ErrUnknownEntry  // the node needs a newer program
 	ErrDamaged      = catalog.ErrDamaged      // the member needs a copy
 )

@@ -393,18 +393,14 @@ func TestSurvivor_AfterDowngrade(t *testing.T) {
 	})
 }
 
-// An interrupted copy is completed from a node that lags. The node is whole, or says that it is not, until entries
-// have brought it to the instant of the first source. That also holds if the disk had no space for the goal.
-func TestSurvivor_CopyFromEarlierSource(t *testing.T) {
+// An interrupted copy is not completed from a node that lags, because the partitions would be of two instants. That
+// also holds if the disk had no space for the goal.
+func TestSurvivor_RefusesEarlierSource(t *testing.T) {
 	run(t, 3, func(c *cluster) {
 		files, states := c.spreadNodes((*shop).changeEverything)
 		leader, n, lagging := c.nodes[0], c.nodes[1], c.nodes[2]
-		copyEarlier := func(p Peer) error {
-			_, err := n.CopyEarlier(ctx, p)
-			return err
-		}
 		for _, isFull := range []bool{false, true} {
-			for answers := 1; ; answers++ {
+			for answers := 2; ; answers++ {
 				when := fmt.Sprintf("after %d answers, with a full disk: %v", answers, isFull)
 				n.use(files.KillClone())
 				if n.open(); isFull {
@@ -419,15 +415,13 @@ func TestSurvivor_CopyFromEarlierSource(t *testing.T) {
 					want(answers > 5, "a copy takes only %d answers", answers)
 					break
 				}
-				if isFull {
-					wantError(from(lagging, copyEarlier), syscall.ENOSPC)
-					n.faults.SetPlan(faultfs.Plan{})
-				} else if answers%2 == 0 {
+				if !isFull && answers%2 == 0 {
 					n.restart()
 				}
-				check(from(lagging, copyEarlier))
+				wantError(n.copyFrom(lagging), ErrBehind)
+				n.faults.SetPlan(faultfs.Plan{})
 				n.wantWholeOrTorn(when, states...)
-				must(n.catchUp().Checkpoint(ctx))
+				check(n.copyFrom(leader))
 				wantEqual(n.store(), leader.store())
 				n.stop()
 				torn := n.detachAlone()

@@ -22,8 +22,6 @@ import (
 var (
 	// ErrBehind: the source has applied fewer entries than the target.
 	ErrBehind = errors.New("catalog: the source of the copy is behind")
-	// ErrFull: the disk of the target had no space.
-	ErrFull = errors.New("catalog: the disk has no space for the copy")
 	// ErrSourceFailed: the source, or the connection to it, has ended a copy.
 	ErrSourceFailed = errors.New("the source has failed")
 	// ErrOtherCluster: a directory or a source belongs to another cluster.
@@ -40,15 +38,9 @@ type target struct {
 	buffer   []byte            // for batches
 	cause    error             // with which it has ended the member, or nil
 
-	copyMode
-	deleted []*partition // whose topics the source has deleted before they were complete
-	isLast  bool         // no further plan follows
-}
-
-// copyMode has the differences between the kinds of copies.
-type copyMode struct {
-	mayBeEarlier bool // see CopyEarlier
-	isBackup     bool // see CopyAsBackup
+	deleted  []*partition // whose topics the source has deleted before they were complete
+	isLast   bool         // no further plan follows
+	isBackup bool         // see CopyAsBackup
 }
 
 // fail is Member.fail, and keeps the cause that the returned error hides.
@@ -69,10 +61,10 @@ func (t *target) goal() *datadir.Goal {
 }
 
 // freeIfFull returns the error of an attempt. If that has found no space, it gives up the rollback point, so that
-// the next attempt can delete first, and the error is an ErrFull.
+// the next attempt can delete first.
 func (t *target) freeIfFull(err error) error {
 	if err != nil && (vfs.IsFull(err) || vfs.IsFull(t.cause)) {
-		return errors.Join(fmt.Errorf("%w: %w", ErrFull, err), t.DropRollbackPoint())
+		return errors.Join(fmt.Errorf("the disk has no space for the copy: %w", err), t.DropRollbackPoint())
 	}
 	return err
 }
@@ -103,7 +95,7 @@ func (m *Member) newTarget(ctx context.Context, peer Peer) (t *target, err error
 // topic is gone. That happens plansMax times at most, because topics may come and go all the time. After that such a
 // partition counts as damaged, until the entry that deletes it is applied.
 func (m *Member) Copy(ctx context.Context, peer Peer) (index uint64, err error) {
-	return m.copyFrom(ctx, peer, copyMode{})
+	return m.copyFrom(ctx, peer, false)
 }
 
 // plansMax limits the instants that one copy tries to reach.
@@ -112,20 +104,14 @@ const plansMax = 4
 // CopyAsBackup is Copy for a member that will apply no entries. It leaves out the topics that the source has deleted
 // during the last plan, as a snapshot does.
 func (m *Member) CopyAsBackup(ctx context.Context, peer Peer) (index uint64, err error) {
-	return m.copyFrom(ctx, peer, copyMode{isBackup: true})
+	return m.copyFrom(ctx, peer, true)
 }
 
-// CopyEarlier is Copy, and also accepts a source that has not reached the member's goal. The member then keeps that
-// goal until entries lead to it, and has no rollback point meanwhile.
-func (m *Member) CopyEarlier(ctx context.Context, peer Peer) (index uint64, err error) {
-	return m.copyFrom(ctx, peer, copyMode{mayBeEarlier: true})
-}
-
-func (m *Member) copyFrom(ctx context.Context, peer Peer, mode copyMode) (index uint64, err error) {
+func (m *Member) copyFrom(ctx context.Context, peer Peer, isBackup bool) (index uint64, err error) {
 	for plans := 1; ; plans++ {
 		t, err := m.newTarget(ctx, peer)
 		if err == nil {
-			t.copyMode = mode
+			t.isBackup = isBackup
 			t.isLast = plans == plansMax
 			index, err = t.copy(ctx)
 			err = t.freeIfFull(err)
@@ -176,13 +162,8 @@ func (t *target) begin(ctx context.Context) error {
 		return fmt.Errorf("%w: it has not finished a copy or a repair of its own", ErrBehind)
 	}
 	goal := t.goal()
-	if old := t.transit.goal.Load(); old != nil && goal.Index < old.Index {
-		if t.mayBeEarlier {
-			return t.continueTransit(ctx, old)
-		}
-		if !t.hasReached(old) {
-			return fmt.Errorf("%w: it is at entry %d, and this node has parts of entry %d", ErrBehind, goal.Index, old.Index)
-		}
+	if old := t.transit.goal.Load(); old != nil && goal.Index < old.Index && !t.hasReached(old) {
+		return fmt.Errorf("%w: it is at entry %d, and this node has parts of entry %d", ErrBehind, goal.Index, old.Index)
 	}
 	if err := t.each(t.checkNotAhead); err != nil {
 		return err
@@ -201,21 +182,6 @@ func (t *target) begin(ctx context.Context) error {
 		return datadir.RemoveGoal(t.c.fs, t.c.dir) // an earlier one
 	}
 	return err
-}
-
-// continueTransit begins a copy from a source that is behind the goal. Only the goal will show that the partitions
-// are of two instants afterwards, so it must cover them all, and must be durable even on a full disk.
-func (t *target) continueTransit(ctx context.Context, goal *datadir.Goal) error {
-	err := t.each(func(i int, p *partition) error {
-		if p.log != nil && p.log.Frontiers().LogEnd <= goal.Ends[p.Partition] {
-			return nil
-		}
-		return t.checkNotAhead(i, p)
-	})
-	if err != nil {
-		return err
-	}
-	return t.beginTransit(ctx, goal, false)
 }
 
 // checkNotAhead returns ErrBehind if a partition is of a later instant than the plan, so that a complete copy would
@@ -336,10 +302,8 @@ func (t *target) takeManifest(ctx context.Context) error {
 	}
 	defer c.changeMu.Unlock()
 	mine, theirs := c.manifest.Membership.Index, t.manifest.Membership.Index
-	goal := t.transit.goal.Load()
-	isOfGoal := t.mayBeEarlier && goal != nil && goal.Changes == mine // The last copy has taken all its steps.
 	switch {
-	case mine > theirs && t.NeedsCopy() && !isOfGoal:
+	case mine > theirs && t.NeedsCopy():
 		return fmt.Errorf("%w: its manifest is of entry %d, and that of this node of %d", ErrBehind, theirs, mine)
 	case mine > theirs:
 		return nil

@@ -132,3 +132,33 @@ func TestErase_AbsentMemberCopiesWhatItMissed(t *testing.T) {
 		}
 	})
 }
+
+// With a longer time for erasure, a restart needs no copy whenever the removal comes, and that time is still kept.
+func TestErase_WaitsForARestartWithinItsTime(t *testing.T) {
+	const promised = 5 * time.Minute
+	play(t, func(w *world) {
+		w.configure = func(o *node.Options) { o.Store.ErasureTime, o.KeepBytes = promised, 1<<30 }
+		m, p := running3(w)
+		away := w.followers()[0].machine
+		for range 2 { // An erasure begins during one of these absences.
+			away.process.stop()
+			removals["DeleteRecords"](p)()
+			w.sleep(2 * time.Minute)
+			back := w.boot(away)
+			w.awaitSync()
+			if back.node.Status().Copies > 0 {
+				w.fail("a restart has needed a copy")
+			}
+		}
+		remove := removals["DeleteRecords"](m.newProducer("secret"))
+		remove()
+		w.sleep(promised / 2)
+		away.process.kill()
+		w.sleep(promised / 2)
+		if files := w.filesWith("secret/1"); files != nil {
+			w.fail("the removed record is still in %v", files)
+		}
+		w.startAll()
+		m.check()
+	})
+}

@@ -254,7 +254,7 @@ func TestCopy_SourceIsLostAndOtherNodeLacksCommit(t *testing.T) {
 				w.boot(other)
 				w.awaitLeader(time.Minute)
 				writer.writeSome(2)
-				if !away.saw(node.EventCopy, "as far as the leader knows") {
+				if !away.saw(node.EventCopy, takesEntriesFirst) {
 					w.fail("the follower knew of the last commit")
 				}
 				w.startAll()

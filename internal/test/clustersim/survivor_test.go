@@ -56,7 +56,7 @@ const survivorsMax = 4
 // survive keeps the files of a machine as a crash at this moment would leave them.
 func (w *world) survive(m *machine) *survivor {
 	s := &survivor{name: fmt.Sprintf("node %d at %.4f", m.number, w.now.Sub(epoch).Seconds()), files: m.files.KillClone(), shown: maps.Clone(m.shown)}
-	s.excused = m.tampered || m.rotten || m.wasFull || len(m.shown) == 0 || m.saw(node.EventCopy, "as far as the leader knows")
+	s.excused = m.tampered || m.rotten || m.wasFull || len(m.shown) == 0 || m.saw(node.EventCopy, takesEntriesFirst)
 	s.unsynced = slices.Clone(m.unsynced)
 	if w.chance(0.5) {
 		s.files = m.files.CrashClone(vfs.CrashOptions{Rand: w.rng, KeepUnsynced: w.rng.Float64(), Tear: true})

@@ -203,7 +203,7 @@ var clusterProperties = []Description{
 	{"oncelog.cluster.ca", "string", "", "PEM file with the authorities that sign the certificates of the nodes.", ""},
 	{"oncelog.cluster.plaintext", "boolean", "false", "Accept other nodes from any address without TLS.", ""},
 	{"oncelog.cluster.listen", "string", "", "Address to listen on for other nodes, if the node's address in the list is not local, as in a container.", ""},
-	{"oncelog.cluster.copy.bytes.per.second", "integer", "104857600", "Rate limit for the data that this node sends to nodes that are catching up, and to backups. A node that is catching up gets the current writes on top of it.", ""},
+	{"oncelog.cluster.copy.bytes.per.second", "integer", "104857600", "Rate limit for the data that this node sends to nodes that are catching up, and to backups. A node that is catching up gets the current writes on top of it, and has no limit while no majority is in sync.", ""},
 	{"oncelog.cluster.free.bytes.min", "integer", "536870912", "Free disk space below which the cluster refuses new records. Deleting still works.", ""},
 	{clusterBufferProperty, "integer", "134217728", "Approximate memory for the records that are being replicated, from 16 MiB to 128 MiB." + shrinks, ""},
 }
