@@ -5,8 +5,6 @@ import (
 	"testing"
 	"time"
 
-	pb "go.etcd.io/raft/v3/raftpb"
-
 	"github.com/oncelog/oncelog/internal/cluster/node"
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
 )
@@ -18,7 +16,7 @@ func isLarge(message []byte) bool { return len(message) > 4000 }
 func (w *world) isAppend(message []byte) bool {
 	_, m, err := protocol.DecodeMessage(message)
 	w.must(err)
-	return m.GetType() == pb.MsgApp
+	return m.GetType().String() == "MsgApp"
 }
 
 func (w *world) term() (term int32) {
