@@ -30,5 +30,8 @@ type FormatError struct {
 }
 
 func (e *FormatError) Error() string {
+	if e.Kind == "" {
+		return fmt.Sprintf("index: bad file at byte %d: %s", e.Pos, e.Reason)
+	}
 	return fmt.Sprintf("index: bad %s file at byte %d: %s", e.Kind, e.Pos, e.Reason)
 }

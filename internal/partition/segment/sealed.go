@@ -46,7 +46,8 @@ func (s *Segment) mapIndexes(h *Handle) (rebuilt []unusable, err error) {
 
 // report reports indexes that were rebuilt. The caller must not hold a lock.
 func (s *Segment) report(rebuilt []unusable) {
-	if s.env.Rebuilt == nil {
+	isExpected := s.leftOut.Load() && !s.has(KindOffsetIndex)
+	if s.env.Rebuilt == nil || isExpected {
 		return
 	}
 	for _, u := range rebuilt {
@@ -98,7 +99,7 @@ func (s *Segment) mapTxns(h *Handle) (*index.Txn, error) {
 			return index.NewTxn(s.Base), nil // without a file there are no aborted transactions
 		}
 		// Files were lost.
-		return nil, &index.FormatError{Reason: "neither a transaction index nor an offset index"}
+		return nil, &index.FormatError{Reason: "it is missing, and so is the offset index"}
 	}
 	// Read it instead of mapping it: it is small, it is read completely, and no other
 	// file has the aborted transactions.

@@ -60,6 +60,7 @@ type Segment struct {
 	handle  atomic.Pointer[Handle]
 	used    atomic.Bool // used since the last check of Files
 	wrong   atomic.Bool // an index file of the sealed segment was found unusable
+	leftOut atomic.Bool // it was sealed without index files, so their absence is no damage
 
 	mu      sync.Mutex // guards opening and closing the handle
 	retired bool

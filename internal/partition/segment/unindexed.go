@@ -56,6 +56,7 @@ func (s *Segment) SealWithoutIndexes() error {
 	if err := s.RemoveIndexes(); err != nil {
 		return err
 	}
+	s.leftOut.Store(true)
 	return s.endActive()
 }
 
