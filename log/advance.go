@@ -138,6 +138,9 @@ func (a *advance) affordable(n int64) int64 {
 // extend allocates room for need bytes in a segment, and a step in advance.
 func (a *advance) extend(s *segment.Segment, need int64) error {
 	if a.log.isReserveExposed() {
+		if !s.Claim(need) && !a.log.o.Workers.mayTake(need-s.Room()) {
+			return errShort
+		}
 		return s.ExtendExactly(need)
 	}
 	step := a.step(s)

@@ -39,6 +39,8 @@ type halvingKeeper interface {
 	IsWhole() bool
 	// GiveHalf is GiveUp, but never releases the second half.
 	GiveHalf() bool
+	// MayTake reports whether batches may take n bytes of the space that the keeper has released.
+	MayTake(n int64) bool
 }
 
 // Keep sets the keeper. Call it before the first log is loaded.
@@ -72,6 +74,15 @@ func (r *Room) isExposed() bool {
 	}
 	keeper, ok := r.keeper.(halvingKeeper)
 	return !ok || !keeper.IsWhole()
+}
+
+// mayTake reports whether batches may take n more bytes of the disk while the reserve is exposed.
+func (w *Workers) mayTake(n int64) bool {
+	if w == nil {
+		return true
+	}
+	keeper, ok := w.room.keeper.(halvingKeeper)
+	return !ok || keeper.MayTake(n)
 }
 
 // Short returns a channel that is closed when a shortage begins.

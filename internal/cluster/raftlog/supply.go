@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -154,7 +155,7 @@ func (l *Log) allocateSpare(o *order) (bool, error) {
 	f, err := l.fsys.OpenFile(next.name, os.O_RDWR, 0)
 	isKept := !errors.Is(err, fs.ErrNotExist)
 	if err == nil {
-		next.size, err = allocate(f, o)
+		next.size, err = l.allocate(f, next.size, o)
 		if err = errors.Join(err, f.Close()); err != nil { // Deleting the file returns the space that it has got.
 			isKept = false
 			l.unwant(next.name)
@@ -170,12 +171,24 @@ func (l *Log) allocateSpare(o *order) (bool, error) {
 	return isKept && err == nil, err
 }
 
-// allocate gives a file the space of an order, and makes its size durable.
-func allocate(f vfs.File, o *order) (size int64, err error) {
+// keptFreeMax is the most free space that the log leaves to the store on its disk. Without any, the store could not
+// record the copy or the deletion that frees the disk.
+const keptFreeMax = 256 << 10
+
+// allocate gives a file that has some bytes the space of an order, and makes its size durable.
+func (l *Log) allocate(f vfs.File, has int64, o *order) (size int64, err error) {
+	grow := func(size int64) error {
+		free, _ := vfs.Space(l.fsys, l.dir)
+		if free >= 0 && size > has && free-(size-has) < min(l.fileBytes/8, keptFreeMax) {
+			return &fs.PathError{Op: "allocate", Path: f.Name(), Err: syscall.ENOSPC}
+		}
+		return f.Allocate(size)
+	}
 	size = o.want
-	if err = f.Allocate(size); vfs.IsFull(err) && o.need > 0 {
+	err = grow(size)
+	if vfs.IsFull(err) && o.need > 0 {
 		size = o.need
-		err = f.Allocate(size)
+		err = grow(size)
 	}
 	if err != nil {
 		return 0, err

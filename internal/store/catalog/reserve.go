@@ -32,6 +32,9 @@ const (
 	reserveBytesMax = 4 << 20
 )
 
+// metadataBytes is the free space that a file system may need to create any file at all.
+const metadataBytes = 512 << 10
+
 // rootBytes estimates the space for a new copy of each file at the root that lists topics or partitions, and for the
 // longer names that the directories of a deleted topic get.
 func rootBytes(m *datadir.Manifest) (n int64) {
@@ -54,6 +57,8 @@ type reserve struct {
 	room  *log.Room
 	logs  *log.Workers // Their space in advance is given up before the reserve.
 
+	ofNode bool // The store is that of a cluster node.
+
 	// shed frees space when nothing is reserved any more, and reports whether it may have. Only startup sets it,
 	// while no other goroutine uses the reserve.
 	shed func() bool
@@ -62,6 +67,7 @@ type reserve struct {
 
 	mu       sync.Mutex // held over I/O on the file; only leaves are taken with it
 	size     int64
+	rootNeed int64 // bytes for writing the files at the root
 	held     int64 // bytes of size that are still reserved
 	isParked bool  // The file has the name parkedReserveFile, and is not regained.
 	// On a file system that copies on write, recovery needs new blocks for what the journal
@@ -73,7 +79,8 @@ type reserve struct {
 func newReserve(o *Options, logs *log.Workers) *reserve {
 	size := min(max(o.JournalBytes/2, reserveBytesMin), reserveBytesMax)
 	file := vfs.Reserved{FS: o.Log.FS, Path: filepath.Join(o.Dir, parkedReserveFile)}
-	return &reserve{fs: o.Log.FS, dir: o.Dir, file: file, usual: size, size: size, room: logs.Room(), logs: logs, isParked: true}
+	return &reserve{fs: o.Log.FS, dir: o.Dir, file: file, usual: size, size: size, room: logs.Room(), logs: logs, isParked: true,
+		ofNode: o.Node.Member}
 }
 
 // setHeld records how much of size is reserved. The caller holds mu.
@@ -85,6 +92,19 @@ func (r *reserve) setHeld(held int64) {
 // IsWhole reports whether none of the free space belongs to the reserve. The logs ask before they write derived files.
 func (r *reserve) IsWhole() bool { return r.isWhole.Load() }
 
+// MayTake reports whether batches may take n bytes during a shortage. A plain store refuses records then, and so limits
+// what takes the released space. A node cannot refuse committed batches, which would take the last block. It could then
+// no longer record the copy or the deletion that frees its disk.
+func (r *reserve) MayTake(n int64) bool {
+	if !r.ofNode {
+		return true
+	}
+	free, _ := vfs.Space(r.fs, r.dir)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return free < 0 || r.held+free-n >= r.rootNeed
+}
+
 // fit makes each half of the reserve large enough for the files at the root of a store with this manifest. If there
 // is no space for that, a shortage begins.
 func (r *reserve) fit(m *datadir.Manifest) {
@@ -93,6 +113,7 @@ func (r *reserve) fit(m *datadir.Manifest) {
 	defer r.mu.Unlock()
 	wasWhole := r.IsWhole()
 	r.size = max(r.usual, steps*reserveBytesMin)
+	r.rootNeed = min(rootBytes(m)+metadataBytes, r.size/2)
 	if excess := r.held - r.size; excess > 0 {
 		_ = r.release(excess) // After an error the reserve is larger than it has to be.
 	}
