@@ -46,6 +46,10 @@ type ReaderOptions struct {
 	Reset Reset
 	// BytesMax limits how much is read at once, over all partitions; 0: 50 MiB.
 	BytesMax int
+	// ReuseRecords makes Poll use the memory of its earlier results again, so that it allocates nothing. Its records
+	// are then valid only until the next Poll, and the reader keeps the memory of eight results. Set it if you finish
+	// with the records before you poll again. Send copies a message, so a pipeline can.
+	ReuseRecords bool
 }
 
 func (o *ReaderOptions) validate() error {
@@ -95,6 +99,7 @@ type Reader struct {
 	drops   int       // how often results were dropped
 	unpacks int64     // the highest source.unpacked
 	loans   loans
+	polls   polls
 
 	layoutChanged <-chan struct{} // of the store's partitions when followTopic last looked; nil until then
 	unread        atomic.Int32    // partitions of the topic that EventPartitionsUnread has named
@@ -205,6 +210,7 @@ func (r *Reader) release() {
 	for _, s := range r.sources {
 		s.view.Close()
 	}
+	r.polls = polls{}
 	r.watches.close()
 	r.closeView()
 }

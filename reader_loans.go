@@ -18,7 +18,7 @@ func (l *loan) pointsTo(f *Fetched, unpacked int64) bool {
 	return (f != nil && l.fetched == f) || (unpacked != 0 && l.unpacked == unpacked)
 }
 
-// nextLoans is the number of records of Next that stay intact. The comment of Next states it.
+// nextLoans is the number of records of Next, and of reused results of Poll, that stay intact. Their comments state it.
 const nextLoans = 8
 
 // loans keeps the memory of records from being used again while the program may be using them. The

@@ -10,8 +10,8 @@ import (
 	"github.com/oncelog/oncelog/batch"
 )
 
-// Record is a record returned by a Reader. Unless it is from Poll, it is valid only until the reader
-// reads again, seeks or is closed, and so are its key, value and headers. Clone copies it.
+// Record is a record returned by a Reader. It is valid only until the reader reads again, seeks or is closed, and so
+// are its key, value and headers. Clone copies it, and so does Poll unless ReaderOptions.ReuseRecords is set.
 type Record struct {
 	TopicPartition
 	Offset    int64
@@ -33,7 +33,7 @@ func (r *Record) Clone() *Record {
 // reader reads again, seeks or is closed. Use Record.Clone or Poll to keep records. Next, Poll and
 // Follow read only the partitions that have changed.
 //
-// Goroutines that share a reader must use Poll, because Next cannot know when its caller has finished
+// Goroutines that share a reader must use Poll without ReuseRecords, because Next cannot know when its caller has finished
 // with a record. It only limits the harm of that mistake. A record stays intact until Next has returned
 // 8 more, or until a seek if it is not the newest. Once a call has been refused for concurrent use,
 // Next returns copies. Beyond these limits, a record that is still in use is overwritten without an
@@ -140,29 +140,4 @@ func (r *Reader) yieldRecords(ctx context.Context, mode readMode, yield func(*Re
 			return cmp.Or(ctx.Err(), r.refusal())
 		}
 	}
-}
-
-// Poll returns the next records, at least one and at most limit. It waits only if there is
-// none, and may return fewer than are available. A limit below 1 counts as 1. The records are copies
-// that belong to the caller, and stay valid.
-//
-// Errors: the same as Next, and that of ctx if it ends before there is a record. With an error
-// it returns no records, and the positions are after those returned before.
-func (r *Reader) Poll(ctx context.Context, limit int) ([]Record, error) {
-	if err := r.enter(); err != nil {
-		return nil, err
-	}
-	defer r.leave()
-	var l loan // It is not lent, because the caller gets copies.
-	if err := r.advance(ctx, &l); err != nil {
-		return nil, err
-	}
-	list := []Record{*l.record.Clone()}
-	for len(list) < limit {
-		if found, err := r.deliver(&l); err != nil || !found {
-			break // the next call returns the error again
-		}
-		list = append(list, *l.record.Clone())
-	}
-	return list, nil
 }

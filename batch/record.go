@@ -36,6 +36,15 @@ func (h Headers) Len() int { return h.n }
 // Clone returns a copy that aliases nothing.
 func (h Headers) Clone() Headers { return Headers{h.n, bytes.Clone(h.b)} }
 
+// CloneTo is Clone, but appends the bytes of the copy to buf, and also returns the extended buffer.
+func (h Headers) CloneTo(buf []byte) (Headers, []byte) {
+	if h.n == 0 {
+		return Headers{}, buf
+	}
+	buf = append(buf, h.b...)
+	return Headers{h.n, buf[len(buf)-len(h.b):]}, buf
+}
+
 // All iterates over keys and values in order. A nil value is null. They are valid as long as
 // their record.
 func (h Headers) All() iter.Seq2[[]byte, []byte] {

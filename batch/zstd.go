@@ -1,8 +1,10 @@
 package batch
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
+	"runtime"
 	"sync"
 
 	"github.com/klauspost/compress/zstd"
@@ -193,27 +195,46 @@ func zstdFrameHeader(src []byte) (content int64, checksum bool, rest []byte, err
 	return content, flags&0x04 != 0, src[pos+contentBytes:], nil
 }
 
-// zstdEncoders has one encoder per speed, created at first use.
-var zstdEncoders [zstd.SpeedBestCompression + 1]struct {
-	once sync.Once
-	z    *zstd.Encoder
-}
+// zstdEncoders has the idle encoders of each speed. An encoder has tables of more than 1 MiB. So the one that was used
+// last is taken first, while the processor's cache still has them, and no more are at work than there are processors.
+var zstdEncoders = struct {
+	working chan struct{} // a semaphore
+
+	mu   sync.Mutex
+	idle [zstd.SpeedBestCompression + 1][]*zstd.Encoder
+}{working: make(chan struct{}, runtime.GOMAXPROCS(0))}
 
 func zstdCompress(dst, src []byte, level int) []byte {
-	if level == 0 {
-		level = zstdLevelDefault
+	speed := zstd.EncoderLevelFromZstd(cmp.Or(level, zstdLevelDefault))
+	z := takeZstdEncoder(speed)
+	defer returnZstdEncoder(speed, z)
+	return z.EncodeAll(src, dst)
+}
+
+func takeZstdEncoder(speed zstd.EncoderLevel) *zstd.Encoder {
+	e := &zstdEncoders
+	e.working <- struct{}{}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if idle := e.idle[speed]; len(idle) > 0 {
+		e.idle[speed] = idle[:len(idle)-1]
+		return idle[len(idle)-1]
 	}
-	speed := zstd.EncoderLevelFromZstd(level)
-	e := &zstdEncoders[speed]
-	e.once.Do(func() {
-		z, err := zstd.NewWriter(nil,
-			zstd.WithEncoderLevel(speed),
-			zstd.WithEncoderCRC(false), // the batch has one
-			zstd.WithWindowSize(zstdWindow))
-		if err != nil {
-			panic("batch: zstd encoder: " + err.Error()) // the options above are constants
-		}
-		e.z = z
-	})
-	return e.z.EncodeAll(src, dst)
+	z, err := zstd.NewWriter(nil,
+		zstd.WithEncoderConcurrency(1),
+		zstd.WithEncoderLevel(speed),
+		zstd.WithEncoderCRC(false), // the batch has one
+		zstd.WithWindowSize(zstdWindow))
+	if err != nil {
+		panic("batch: zstd encoder: " + err.Error()) // the options above are constants
+	}
+	return z
+}
+
+func returnZstdEncoder(speed zstd.EncoderLevel, z *zstd.Encoder) {
+	e := &zstdEncoders
+	e.mu.Lock()
+	e.idle[speed] = append(e.idle[speed], z)
+	e.mu.Unlock()
+	<-e.working
 }
