@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/share"
 	"github.com/oncelog/oncelog/internal/store/catalog"
+	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/store/topicconfig"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/log"
@@ -211,7 +212,7 @@ func (s *Store) SetProperty(ctx context.Context, name, value string) error {
 	if err := s.leads(); err != nil {
 		return err
 	}
-	if name == tier.Property {
+	if name == tier.Property || name == datadir.BehindProperty {
 		return fmt.Errorf("%w: only the store sets the property %s", ErrInvalidConfig, name)
 	}
 	return s.catalog.SetProperty(ctx, name, value)

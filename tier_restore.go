@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/points"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -165,8 +166,9 @@ func (s *Store) restorePoints() tier.Points {
 		return nil
 	}
 	off := o.RestorePointInterval < 0
-	w := points.NewWriter(points.Options{Cut: s.catalog.Cut, Table: s.tier.table, Now: s.now, Ages: s.clock, Off: off, Cluster: s.catalog.Member() != nil,
-		FS: s.catalog.FS(), Dir: s.catalog.Dir(), Report: s.catalog.Report,
+	receipt, _ := datadir.ReadReceipt(s.catalog.FS(), s.catalog.Dir()) // one that cannot be read shows as little as a missing one
+	w := points.NewWriter(points.Options{Cut: s.catalog.Cut, Table: s.tier.table, Now: s.now, Ages: s.clock, Off: off,
+		Ends: s.tier.manager.Ends(), Receipt: receipt, Property: s.catalog.StoredProperty,
 		Retention: cmp.Or(o.RestorePointRetention, 24*time.Hour), BufferBytes: o.RestorePointBufferBytes, Serial: s.options.Manual})
 	if !off {
 		s.tierWork.points, s.tierWork.lastTried = w, make(chan struct{})

@@ -114,6 +114,9 @@ func (v *repairView) replaceFiles(ctx context.Context) error {
 			return err
 		}
 		m, _ = m.WithInUse(datadir.InUse{}).WithLost(func(*datadir.Topic) bool { return true })
+		if !v.Clean {
+			m = v.Behind(m)
+		}
 	}
 	if !v.salvaged && !v.damaged(datadir.ManifestFile) {
 		return nil
@@ -234,28 +237,31 @@ func (v *repairView) writeRescued() (settled bool, err error) {
 
 // noteLost marks the topics that lose records in the manifest. When the store is opened, their
 // ongoing transactions are aborted, so that none is committed in part, and the partitions
-// begin a new leader epoch.
+// begin a new leader epoch. The store also begins a new history in its bucket.
 func (v *repairView) noteLost() error {
 	var losing []topic.Partition
+	m, lost := v.Manifest, map[string]bool{}
 	for i := range v.partitions {
-		if p := &v.partitions[i]; p.LostOffsets() > 0 || p.LostBytes() > 0 || slices.ContainsFunc(p.Steps, usesBucket) {
+		p := &v.partitions[i]
+		givesUp := p.LostOffsets() > 0 || p.LostBytes() > 0
+		if givesUp {
+			m = v.Behind(m)
+		}
+		if givesUp || slices.ContainsFunc(p.Steps, usesBucket) {
 			losing = append(losing, p.Partition)
 		}
+		lost[p.Partition.Topic] = lost[p.Partition.Topic] || p.LostOffsets() > 0
 	}
 	if err := v.LoseRecords(losing); err != nil {
 		return err
 	}
-	_, transactions := v.Manifest.Find(topic.TransactionState)
-	_, groups := v.Manifest.Find(topic.ConsumerOffsets)
-	if !transactions && !groups {
-		return nil
+	_, transactions := m.Find(topic.TransactionState)
+	_, groups := m.Find(topic.ConsumerOffsets)
+	marked, changed := m.WithLost(func(t *datadir.Topic) bool { return t.Lost || lost[t.Name] })
+	if changed && (transactions || groups) {
+		m = marked
 	}
-	lost := map[string]bool{}
-	for i := range v.partitions {
-		lost[v.partitions[i].Partition.Topic] = lost[v.partitions[i].Partition.Topic] || v.partitions[i].LostOffsets() > 0
-	}
-	m, changed := v.Manifest.WithLost(func(t *datadir.Topic) bool { return t.Lost || lost[t.Name] })
-	if !changed {
+	if m == v.Manifest {
 		return nil
 	}
 	return m.Write(v.FS, v.Path)

@@ -24,8 +24,8 @@ import (
 // A history replaces its claim by putting a new one and then deleting the old one.
 type Claim struct {
 	Identity
-	// Token is new whenever the store is opened or has a new leader, and is recorded in the state topic
-	// first. So a token that a store does not know is that of a copy. It is 0 in the claim of Adopt.
+	// Token is new for each opening, leader and restore point, and is recorded in the state topic first. So a store
+	// that does not know a token is a copy, or was set back. It is 0 in the claim of Adopt.
 	Token ID
 	// Progress is a durable end of the state topic. A store that has less is an old copy.
 	Progress int64

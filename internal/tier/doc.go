@@ -26,12 +26,15 @@
 //     may delete the segments that it refers to.
 //   - A copied directory or a detached node forks, which means that it begins a new history. The inode
 //     of its state topic's directory differs from the recorded one.
-//   - A store forks if it has less of the state topic than its claim names, or fewer topics or records
-//     than its newest restore point. That is an old disk snapshot, or what a repair has left.
-//   - A current disk snapshot and a copy of a whole cluster differ from the original by the token in the claim's
-//     name. The store that finds an unknown token forks. It looks every minute, and before every
-//     deletion. A snapshot that runs while the original is stopped looks like a restart, and
-//     the delay of deletions is the only protection of the original then.
+//   - A disk snapshot and a copy of a whole cluster differ from the original by the token in the claim's name.
+//     The store that finds an unknown token forks. It looks every minute, and before every deletion. A snapshot
+//     with the newest token that runs while the original is stopped looks like a restart, and the delay of
+//     deletions is the only protection of the original then.
+//   - A store forks after a repair has given up records, and if files of its newest restore point are gone.
+//
+// A store thus deletes only in a history whose newest token it knows. Every restore point gets a new token once its
+// cut is durable, so a disk that knows the token has all of the point. No store expires the points of a history
+// that it has left.
 //
 // A deposed leader cannot record its uploads, which become orphans, and it confirms its lead between
 // listing and deleting. A history that has restore points counts as a store even without a claim, as in a

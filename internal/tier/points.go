@@ -8,24 +8,23 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// The errors of Points.Compare.
+// The reasons for which Points.Write and Points.Expire make a store leave its history.
 var (
-	ErrBehind      = errors.New("the store is behind its bucket")
-	ErrNotCompared = errors.New("the store cannot be compared with its newest restore point")
+	ErrBehind = errors.New("the store is behind its bucket")
+	ErrKept   = errors.New("an earlier release has kept a restore point")
 )
 
 // Points writes the restore points of a store. Package manager calls it, and only on the leader.
 type Points interface {
-	// Compare returns ErrBehind if the newest point of the owner's history has topics or records that the store has
-	// lost, and ErrNotCompared if a damaged partition hides that. Write fails after the latter, until Compare succeeds.
-	Compare(ctx context.Context, b bucket.Bucket, owner Owner) error
-	// Topics returns the topics of the newest point. Compare needs the records of their deletions.
+	// Newest returns the id and the time of the newest point of a history, or "". It is safe for concurrent use.
+	Newest(ctx context.Context, b bucket.Bucket, history ID) string
+	// Topics returns the topics of the newest point. The next start needs the records of their deletions.
 	Topics(ctx context.Context, s Session) (map[storage.TopicID]bool, error)
 	// Write writes a restore point if the store has changed. If the history differs from that of the last
 	// call, the points start anew. Only one call of Write or Expire runs at a time.
 	Write(ctx context.Context, s Session) error
 	// Expire deletes the points that are no longer kept, and their packs. It keeps the newest point, those
-	// with records of segments that are missing from the bucket, and those with records that the store may have lost.
+	// that a restore holds, and those with records of segments that are missing from the bucket.
 	Expire(ctx context.Context, s Session) error
 	// Needs returns a function that reports whether a point of the history that exists, or is being
 	// written, may need a retired segment. It may run at the same time as Write and Expire.
@@ -41,6 +40,9 @@ type Session struct {
 	// the history, at some time during the call. Call it between a listing and the deletions that follow from it,
 	// and between a put and the check of its object.
 	Fence func(ctx context.Context) error
+	// Stamp records a new token, and puts the claim with it. Call it between the sync of a cut and the put of its
+	// point. It returns a zero claim if the store cannot record a token, since a point matters most then.
+	Stamp func(ctx context.Context) (Claim, error)
 	// Others returns what the other stores need, and then calls Fence.
 	Others func(ctx context.Context) (*Others, error)
 	// Missing lists the segments, and returns those that the bucket lacks.

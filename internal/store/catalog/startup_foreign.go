@@ -73,5 +73,5 @@ func (s *startup) setFilesAside() error {
 		return err
 	}
 	m, _ := c.manifest.WithInUse(datadir.InUse{}).WithLost(func(*datadir.Topic) bool { return true })
-	return c.commit(m)
+	return c.commit(c.found.Behind(m))
 }

@@ -5,13 +5,14 @@ import (
 	"io/fs"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 
 	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
-// ReceiptFile names the newest restore point of which the directory has lost nothing.
+// ReceiptFile names the newest restore point of which the directory has lost nothing. Only release 0.6.0 writes it.
 const ReceiptFile = layout.Receipt
 
 // Receipt is the content of ReceiptFile.
@@ -23,13 +24,15 @@ type Receipt struct {
 
 var receiptPattern = regexp.MustCompile(`^([0-9a-f]{16}) ([0-9]+-[0-9a-f]{8,})\n((?:\S+\n)*)$`)
 
-// WriteReceipt replaces ReceiptFile.
-func WriteReceipt(fsys vfs.FS, dir string, r Receipt) error {
-	text := r.History + " " + r.Point + "\n"
-	for _, object := range r.Keeps {
-		text += object + "\n"
+// Covers reports whether the receipt is that of a point, or of a later one. A receipt with the same sequence and
+// another id is that of an attempt which had less, and was not published.
+func (r Receipt) Covers(history, point string) bool {
+	sequence := func(id string) int64 {
+		text, _, _ := strings.Cut(id, "-")
+		n, _ := strconv.ParseInt(text, 10, 64) // 0 if there is no receipt
+		return n
 	}
-	return vfs.Replace(fsys, filepath.Join(dir, ReceiptFile), []byte(text))
+	return r.History == history && (r.Point == point || sequence(r.Point) > sequence(point))
 }
 
 // ReadReceipt returns the content of ReceiptFile, which is zero if that file does not exist, and with an error.

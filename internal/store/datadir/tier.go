@@ -14,6 +14,26 @@ import (
 // TierProperty is the property with the identity under which a store uses its bucket.
 const TierProperty = "tier.store"
 
+// BehindProperty has the last identity of whose restore points the store may have lost records, or AnyHistory if the
+// manifest had lost its identity then. A store that still has that identity begins a new history.
+const (
+	BehindProperty = "tier.behind"
+	AnyHistory     = "any"
+)
+
+// Behind returns a manifest of the directory with the record that it gives up records, so that the restore points with
+// these records stay. A cluster node gets them back from the others.
+func (d *Dir) Behind(m *Manifest) *Manifest {
+	identity := m.Properties[TierProperty]
+	if identity == "" && d.hasTierState() {
+		identity = AnyHistory
+	}
+	if identity == "" || m.IsMember() || identity == m.Properties[BehindProperty] {
+		return m
+	}
+	return m.WithProperties(map[string]string{BehindProperty: identity})
+}
+
 // version returns the lowest version of the file that keeps out the programs which would misread it.
 func (m *Manifest) version() int {
 	switch {
@@ -29,10 +49,9 @@ func (m *Manifest) version() int {
 
 // mayBeUploaded reports whether a topic that was found in the directory may be a tiered one whose entry in the
 // manifest is lost. Then its first segment says nothing about its log start.
-func (d *Dir) mayBeUploaded() bool {
-	if d.Checkpoints.kafka {
-		return false
-	}
+func (d *Dir) mayBeUploaded() bool { return !d.Checkpoints.kafka && d.hasTierState() }
+
+func (d *Dir) hasTierState() bool {
 	_, err := d.FS.Stat(filepath.Join(d.Path, topic.Partition{Topic: storage.TierState}.String()))
 	return !errors.Is(err, fs.ErrNotExist)
 }

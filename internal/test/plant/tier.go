@@ -14,7 +14,7 @@ const (
 	PointForgotten Bug = "segments of a restore point deleted"
 	// RestoredProducersKept: the producers of the original can continue in a restored store.
 	RestoredProducersKept Bug = "producers not fenced by a restore"
-	// SnapshotUnnoticed: a store that is behind its newest restore point continues its history.
+	// SnapshotUnnoticed: a restore point gets no new token, so an older disk continues its history.
 	SnapshotUnnoticed Bug = "restore point expires after a disk snapshot"
 	// RepairUnnoticed: a restore point expires although a repair has given up its records.
 	RepairUnnoticed Bug = "restore point expires after a repair"
@@ -22,8 +22,10 @@ const (
 	MissingUnlisted Bug = "restore point expires before its segment is found missing"
 	// ReceiptMistaken: the receipt of a restore point that was not published counts for the next one.
 	ReceiptMistaken Bug = "receipt of an unpublished restore point trusted"
-	// UnexplainedExpires: a restore point without a receipt expires although the store differs from it.
-	UnexplainedExpires Bug = "restore point without a receipt expires after a disk snapshot"
+	// KeptExpires: a restore point that release 0.6.0 has kept expires after the upgrade.
+	KeptExpires Bug = "kept restore point expires after an upgrade"
+	// ShortLogUnnoticed: a restore point without a token expires although a log ended before it.
+	ShortLogUnnoticed Bug = "restore point without a token expires after a disk snapshot"
 	// PacksAstray: a restore point names packs that went to a wrong bucket.
 	PacksAstray Bug = "restore point with packs in a wrong bucket"
 )
@@ -44,5 +46,5 @@ const (
 var Tiered = []Bug{
 	PointUnsynced, PointTrustsTier, PointWithoutAborts, PointPacksSwept, PointForgotten, RestoredProducersKept,
 	LaterAbortsOmitted, ReleasedUnrecorded, HoldIgnored, SnapshotUnnoticed, RepairUnnoticed, PacksAstray, BucketUnproved,
-	MissingUnlisted, ReceiptMistaken, UnexplainedExpires,
+	MissingUnlisted, ReceiptMistaken, KeptExpires, ShortLogUnnoticed,
 }

@@ -115,9 +115,9 @@ func (b *watchedBucket) Put(ctx context.Context, name string, content io.ReaderA
 	return b.Bucket.Put(ctx, name, content, size)
 }
 
-// The directory is replaced while a restore point is uploaded. The point's receipt would vouch for records that the
+// The directory is replaced while a restore point is uploaded. The point's token would vouch for records that the
 // new directory does not have.
-func TestMovedStore_WritesNoReceipt(t *testing.T) {
+func TestMovedStore_WritesNoToken(t *testing.T) {
 	ctx, dir := t.Context(), filepath.Join(t.TempDir(), "data")
 	b := &watchedBucket{Bucket: membucket.New(), afterPut: func() {}}
 	s, err := oncelog.Open(dir, oncelog.Options{Manual: true, Direct: true, Tier: oncelog.TierOptions{Bucket: b}})

@@ -24,8 +24,10 @@
 // older ones, and a segment is lost. Repairs run with and without the bucket, and then tiering is turned off.
 //
 // In a last one, either the store runs and restarts while its bucket lacks a segment and may refuse to list
-// the segments, or its disk is set back to a snapshot with the receipt of a point whose put has failed.
-// Then a point leaves no receipt, and the store compacts and crashes, or its disk is set back.
+// the segments, or its disk is set back to a snapshot with the token of a point whose put has failed.
+//
+// Stories follow, each about one restore point of this release or an earlier one. The store loses some of it or
+// nothing, removes what could show that, and meets trouble with the bucket. TestStories runs all combinations.
 //
 // # What is checked
 //
@@ -45,7 +47,7 @@
 //   - a record that is intact in a segment or in the bucket stays so, unless a user or retention deletes
 //     it. A reader gets it or an error, and its offset is not used again;
 //   - a restore point counts as a copy: it stays while it has a record that the store has lost;
-//   - after a crash, no store warns that it is behind its bucket;
+//   - after a crash or an upgrade, no store takes a new id or keeps a point;
 //   - a wrong bucket shows in the metrics, and costs neither records nor points;
 //   - after the last repair every such record is read, found by time and restored, and uploaded
 //     transactions have their outcomes;

@@ -83,7 +83,8 @@ type history struct {
 	mayBeDamaged bool // a point may be
 }
 
-func (h *history) run() {
+// begin creates the bucket and the first store.
+func (h *history) begin() {
 	h.count.Histories++
 	h.bucket, h.origins, h.owners = membucket.New(), map[string]*origin{}, map[int64]*site{}
 	h.flipped = map[string]bool{}
@@ -93,6 +94,10 @@ func (h *history) run() {
 	first := h.newSite(vfs.NewMem(), newModel())
 	first.createTopics()
 	h.sites = []*site{first}
+}
+
+func (h *history) run() {
+	h.begin()
 	for range 20 + h.rng.IntN(40) {
 		h.act(pick(h, h.sites))
 	}
@@ -105,7 +110,9 @@ func (h *history) run() {
 	} else {
 		h.sites[0].rehearse(h.seed, (*emergency).runUnpublished)
 	}
-	h.sites[0].rehearse(h.seed, (*emergency).runWithoutReceipt)
+	for i := range uint64(emergencies) {
+		h.sites[0].rehearse(h.seed+i, pick(h, stories()).run)
+	}
 	h.settle()
 }
 

@@ -4,8 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
@@ -123,11 +121,11 @@ func (s *site) refuse(op membucket.Op, text string) {
 	})
 }
 
-// runUnpublished sets the disk back to a snapshot with the receipt of a point whose put has failed. The next point
-// has the same sequence and more records, so that receipt must not count for it.
+// runUnpublished sets the disk back to a snapshot with the token of a point whose put has failed. The next point
+// has the same sequence and more records, so that token must not count for it.
 func (e *emergency) runUnpublished() {
 	e.count.Emergencies++
-	e.note("%s, with the receipt of a point that was not published", e.name)
+	e.note("%s, with the token of a point that was not published", e.name)
 	e.start(e.history.bucket)
 	e.round(calm)
 	e.round(calm)
@@ -139,61 +137,4 @@ func (e *emergency) runUnpublished() {
 	e.site.bucket.SetFaults(nil)
 	e.loseWrites(latest)
 	e.abandon()
-}
-
-// runWithoutReceipt writes a point without a receipt, as an earlier release does. Compaction must then cost the store
-// no new id, and a snapshot must not cost it the point.
-func (e *emergency) runWithoutReceipt() {
-	e.count.Emergencies++
-	e.note("%s, with a point that leaves no receipt", e.name)
-	e.start(e.history.bucket)
-	e.round(calm)
-	e.round(calm)
-	snapshot, earlier := e.disk.Mem.KillClone(), e.model.clone()
-	e.send(nil, "", latest)
-	e.compact()
-	e.roundWithoutReceipt()
-	newest, later := e.newestOf(e.site), e.model.clone()
-
-	setBack := e.chance(0.5)
-	if setBack {
-		e.note("%s is set back to a snapshot", e.name)
-		e.abandon()
-		e.model, e.files = earlier, snapshot
-		e.start(e.history.bucket)
-		for range 3 { // beyond the end of the point
-			e.send(nil, "", latest)
-		}
-	} else {
-		if e.chance(0.5) {
-			e.send(nil, "", latest)
-		}
-		e.compact()
-		e.crash()
-	}
-	for range 2 {
-		e.send(nil, "", plain)
-		e.round(calm)
-		e.pass(2 * retention)
-		e.round(calm)
-		e.crash()
-	}
-	if setBack {
-		if !slices.ContainsFunc(e.points(), func(p oncelog.RestorePoint) bool { return p.ID == newest }) {
-			e.fail("the point %s had the last copy of records, and has expired", newest)
-		}
-		e.restore(newest, []model{later}).abandonAndForget()
-	}
-	e.abandon()
-}
-
-// roundWithoutReceipt does a round while a directory is in the place of the receipt.
-func (s *site) roundWithoutReceipt() {
-	files, path := s.disk.Mem, dir+"/"+datadir.ReceiptFile
-	s.must(datadir.RemoveFile(files, path), "remove the receipt")
-	s.must(files.Mkdir(path, 0o700), "block the receipt")
-	s.must(files.Mkdir(path+"/full", 0o700), "block the receipt")
-	s.round(calm)
-	s.must(files.Remove(path+"/full"), "unblock the receipt")
-	s.must(datadir.RemoveFile(files, path), "unblock the receipt")
 }

@@ -1,29 +1,33 @@
 package manager
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/tier"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // standing is what a store knows about itself apart from its record.
 type standing struct {
 	end     int64  // of the state topic
 	place   uint64 // see tier.Owner
+	behind  string // the value of datadir.BehindProperty
 	cluster bool
 }
 
 // forks returns why a store must leave its history to another store, or nil. claims are those of that history.
 // A needless fork costs space in the bucket, and a missed one lets a store delete what another one needs.
 func (s standing) forks(o *tier.Owner, claims []tier.Claim) error {
+	if s.behind == o.Identity.String() || s.behind == datadir.AnyHistory {
+		return fmt.Errorf("%w: it has given up records, as a repair does", tier.ErrBehind)
+	}
 	for _, c := range claims {
-		switch {
-		case !slices.Contains(o.Tokens, c.Token):
-			return fmt.Errorf("another copy of the store has used the history %v", o.History)
-		case c.Progress > s.end:
-			return fmt.Errorf("the history %v was further than this store: %s ended at offset %d, and ends at %d", o.History, tier.StatePartition, c.Progress, s.end)
+		if !slices.Contains(o.Tokens, c.Token) || c.Progress > s.end {
+			return fmt.Errorf("%w: its disk was set back, or a copy of it has used the bucket", tier.ErrBehind)
 		}
 	}
 	if o.Claimed && len(claims) == 0 {
@@ -41,6 +45,43 @@ func (s standing) moved(o *tier.Owner) error {
 		return errors.New("the data directory was copied, or moved to another file system")
 	}
 	return nil
+}
+
+// fork gives the store a new history. No store expires the restore points of the old one.
+func (m *Manager) fork(ctx context.Context, id tier.Identity, reason error) (tier.Identity, error) {
+	m.owner.valid.Store(nil)
+	if errors.Is(reason, tier.ErrBehind) {
+		if err := m.o.Store.SetProperty(ctx, datadir.BehindProperty, id.String()); err != nil {
+			return id, err
+		}
+	}
+	if points := m.points.Load(); points != nil {
+		if newest := (*points).Newest(ctx, m.bucket, id.History); newest != "" {
+			reason = fmt.Errorf("%w. The restore points of %v, up to %s, stay until you delete that store with 'oncelog restore --forget'. "+
+				"To get records from one of them, restore it into another directory", reason, id.History, newest)
+		}
+	}
+	id.History = tier.NewID()
+	err := m.o.Store.SetProperty(ctx, tier.Property, id.String())
+	if err == nil {
+		m.o.Store.Report(storage.Event{Kind: storage.EventTierForked, File: id.History.String(), Err: reason})
+	}
+	return id, err
+}
+
+// leave forks unless the store has left a history already. Its claim there stays, and keeps what the points need.
+func (o *owner) leave(ctx context.Context, history tier.ID, reason error) error {
+	if err := o.mu.Lock(ctx); err != nil {
+		return err
+	}
+	defer o.mu.Unlock()
+	id, _, err := o.m.identity()
+	if err != nil || id.History != history {
+		return err
+	}
+	o.mine.Store(nil)
+	_, err = o.m.fork(ctx, id, reason)
+	return err
 }
 
 // inHistory returns the record of a store for an identity, which may be that of a new history. A new history knows

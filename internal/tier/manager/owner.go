@@ -2,6 +2,7 @@ package manager
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/store/catalog"
+	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/bucket"
@@ -24,12 +26,22 @@ type owner struct {
 	valid  atomic.Pointer[tier.Claim] // the same, or nil while it is in doubt
 	others atomic.Int64               // how many other histories the last listing had
 
-	mu    lock      // held while the claim is renewed; it comes before the lock of the recorder
-	token tier.ID   // of this opening in the present history; 0: none yet
-	mine  []tier.ID // all tokens of this opening
-	// compared is the history whose restore points have nothing that the store has lost.
-	compared tier.ID
+	mu lock // held while the claim is renewed; it comes before the lock of the recorder
+	// mine has the last tokens that it has recorded, oldest first. It is replaced under mu, and never changed.
+	mine atomic.Pointer[[]tier.ID]
 }
+
+func (o *owner) tokens() []tier.ID { return *cmp.Or(o.mine.Load(), new([]tier.ID)) }
+
+// lastOf returns the last of some tokens, or 0.
+func lastOf(tokens []tier.ID) tier.ID {
+	if len(tokens) == 0 {
+		return 0
+	}
+	return tokens[len(tokens)-1]
+}
+
+func (o *owner) isMine(token tier.ID) bool { return slices.Contains(o.tokens(), token) }
 
 // session returns the access to the bucket, and claims the prefix first if that is necessary.
 func (o *owner) session(ctx context.Context) (tier.Session, error) {
@@ -41,7 +53,7 @@ func (o *owner) session(ctx context.Context) (tier.Session, error) {
 		defer o.mu.Unlock()
 		if c = o.valid.Load(); c == nil {
 			var err error
-			if c, err = o.renewLocked(ctx); err != nil {
+			if c, err = o.renewLocked(ctx, false); err != nil {
 				return tier.Session{}, err
 			}
 		}
@@ -55,7 +67,7 @@ func (o *owner) renewed(ctx context.Context) (tier.Session, error) {
 		return tier.Session{}, err
 	}
 	defer o.mu.Unlock()
-	c, err := o.renewLocked(ctx)
+	c, err := o.renewLocked(ctx, false)
 	if c == nil {
 		return tier.Session{}, err
 	}
@@ -65,9 +77,29 @@ func (o *owner) renewed(ctx context.Context) (tier.Session, error) {
 func (o *owner) sessionOf(c *tier.Claim) tier.Session {
 	s := tier.Session{Identity: c.Identity, Bucket: o.m.bucket}
 	s.Fence = func(ctx context.Context) error { return o.fence(ctx, c, true) }
+	s.Stamp = func(ctx context.Context) (tier.Claim, error) { return o.stamp(ctx, c.History) }
 	s.Others = func(ctx context.Context) (*tier.Others, error) { return o.m.others(ctx, s) }
 	s.Missing = func(ctx context.Context) ([]tier.Entry, error) { return o.m.sweeper.missingSegments(ctx, s) }
 	return s
+}
+
+// stamp implements tier.Session.Stamp for a history.
+func (o *owner) stamp(ctx context.Context, history tier.ID) (tier.Claim, error) {
+	if err := o.mu.Lock(ctx); err != nil {
+		return tier.Claim{}, err
+	}
+	defer o.mu.Unlock()
+	c, err := o.renewLocked(ctx, true)
+	_, unrecorded := errors.AsType[storeError](err)
+	switch {
+	case c != nil && c.History == history: // the task of the claim reports an old one that cannot be deleted
+		return *c, nil
+	case c != nil:
+		return tier.Claim{}, errClaimLost
+	case unrecorded && o.valid.Load() != nil:
+		return tier.Claim{}, ctx.Err()
+	}
+	return tier.Claim{}, err
 }
 
 var errClaimLost = errors.New("the claim of this store in the bucket has changed; a copy of the store may be running")
@@ -89,12 +121,15 @@ func (o *owner) fence(ctx context.Context, c *tier.Claim, confirm bool) error {
 		return err
 	}
 	claims = ofHistory(claims, c.History)
-	if recorded.History != c.History || !slices.ContainsFunc(claims, func(x tier.Claim) bool { return x.Token == c.Token }) ||
-		slices.ContainsFunc(claims, func(x tier.Claim) bool { return !slices.Contains(recorded.Tokens, x.Token) }) {
-		o.valid.CompareAndSwap(c, nil)
-		return errClaimLost
+	hasOwn := slices.ContainsFunc(claims, func(x tier.Claim) bool { return o.isMine(x.Token) })
+	hasUnknown := slices.ContainsFunc(claims, func(x tier.Claim) bool { return !slices.Contains(recorded.Tokens, x.Token) })
+	if recorded.History == c.History && hasOwn && !hasUnknown {
+		return nil
 	}
-	return nil
+	if valid := o.valid.Load(); valid != nil && valid.History == c.History {
+		o.valid.CompareAndSwap(valid, nil)
+	}
+	return errClaimLost
 }
 
 func ofHistory(claims []tier.Claim, history tier.ID) []tier.Claim {
@@ -107,11 +142,12 @@ func (o *owner) renew(ctx context.Context, _ bool) error {
 		return err
 	}
 	defer o.mu.Unlock()
-	_, err := o.renewLocked(ctx)
+	_, err := o.renewLocked(ctx, false)
 	return err
 }
 
-func (o *owner) renewLocked(ctx context.Context) (*tier.Claim, error) {
+// renewLocked checks the bucket, and brings the claim up to date. With stamp the claim gets a new token.
+func (o *owner) renewLocked(ctx context.Context, stamp bool) (*tier.Claim, error) {
 	m := o.m
 	if err := m.o.Supported(); err != nil {
 		return nil, err
@@ -130,7 +166,7 @@ func (o *owner) renewLocked(ctx context.Context) (*tier.Claim, error) {
 		}
 		return nil, err
 	}
-	recorded, err := o.record(ctx, claims)
+	recorded, err := o.record(ctx, claims, stamp)
 	if err != nil {
 		return nil, err
 	}
@@ -165,7 +201,7 @@ func (o *owner) checkTakeover(ctx context.Context) error {
 
 // put puts the claim that goes with the state topic, unless it is among the claims that are known to be right.
 func (o *owner) put(ctx context.Context, recorded tier.Owner, claims []tier.Claim) (*tier.Claim, error) {
-	m, c := o.m, &tier.Claim{Identity: recorded.Identity, Token: o.token}
+	m, c := o.m, &tier.Claim{Identity: recorded.Identity, Token: lastOf(recorded.Tokens)}
 	var holds []tier.Hold
 	var current bool
 	err := m.state.update(ctx, func(end int64) (_ []tier.Record, err error) {
@@ -240,7 +276,7 @@ func (o *owner) deleteOld(ctx context.Context, c *tier.Claim, claims []tier.Clai
 	for _, old := range claims {
 		switch {
 		case old.Name() == c.Name():
-		case old.History == c.History || slices.Contains(o.mine, old.Token):
+		case old.History == c.History || o.isMine(old.Token):
 			errs = append(errs, o.m.bucket.Delete(ctx, old.Name()))
 		default:
 			others[old.History] = true
@@ -265,11 +301,8 @@ func (m *Manager) identity() (id tier.Identity, recorded tier.Owner, err error) 
 	return id, recorded, err
 }
 
-// tokensKept is how many tokens without a claim stay known, since the put of a former leader may arrive late.
-const tokensKept = 8
-
-// record makes the identity and the token of this opening durable, and forks if that is necessary.
-func (o *owner) record(ctx context.Context, claims []tier.Claim) (tier.Owner, error) {
+// record makes the identity and a token of this opening durable, and forks if that is necessary.
+func (o *owner) record(ctx context.Context, claims []tier.Claim, stamp bool) (tier.Owner, error) {
 	m := o.m
 	id, was, err := m.identity()
 	if err == nil && id == (tier.Identity{}) {
@@ -281,59 +314,55 @@ func (o *owner) record(ctx context.Context, claims []tier.Claim) (tier.Owner, er
 	if err != nil {
 		return was, err
 	}
-	here := standing{cluster: m.o.Cluster != nil}
+	here := standing{cluster: m.o.Cluster != nil, behind: m.o.Store.StoredProperty(datadir.BehindProperty)}
 	if here.end, err = m.o.Table.Settle(ctx); err != nil {
-		return was, err
+		return was, ofStore(err)
 	}
 	if here.place, err = o.place(); err != nil {
-		return was, err
+		return was, ofStore(err)
 	}
 	next := inHistory(was, id)
-	reason := here.forks(&next, ofHistory(claims, id.History))
-	if reason == nil {
-		if reason = o.compare(ctx, next); reason != nil && !errors.Is(reason, tier.ErrBehind) {
-			return was, reason
-		}
-	}
-	if reason != nil {
-		o.valid.Store(nil)
+	if reason := here.forks(&next, ofHistory(claims, id.History)); reason != nil {
 		if id, err = m.fork(ctx, id, reason); err != nil {
 			return was, err
 		}
 		next = inHistory(next, id)
-		if err := o.compare(ctx, next); err != nil {
-			return was, err
-		}
 	}
-	if o.token != 0 && slices.Contains(next.Tokens, o.token) {
+	// An earlier token must not come back after another leader, because a snapshot from before that leader knows it.
+	mine := o.tokens()
+	isLast := len(mine) > 0 && lastOf(next.Tokens) == lastOf(mine)
+	if isLast && !stamp {
 		return next, nil
 	}
-	o.token = newToken(m.bucket)
-	o.mine = append(o.mine[max(len(o.mine)-tokensKept, 0):], o.token)
-	listed := func(token tier.ID) bool {
-		return slices.ContainsFunc(claims, func(c tier.Claim) bool { return c.Token == token })
-	}
-	old := max(len(next.Tokens)-tokensKept, 0)
-	next.Tokens = slices.Concat(slices.DeleteFunc(slices.Clone(next.Tokens[:old]), func(t tier.ID) bool { return !listed(t) }), next.Tokens[old:], []tier.ID{o.token})
+	token := newToken(m.bucket)
+	next.Tokens = append(o.worthKeeping(next.Tokens, claims), token)
 	next.Place, next.Cluster = here.place, here.cluster
-	return next, m.state.write(ctx, next.Record())
+	if err := m.state.write(ctx, next.Record()); err != nil {
+		return was, err
+	}
+	o.mine.Store(new(append(slices.Clone(mine[max(len(mine)-tier.ClaimsListed, 0):]), token)))
+	return next, nil
 }
 
-// compare compares the store with the newest restore point of its history, unless that is done. A damaged partition
-// must not stop the uploads of the others, so it only postpones the comparison, and with it the next point.
-func (o *owner) compare(ctx context.Context, recorded tier.Owner) error {
-	points := o.m.points.Load()
-	if points == nil || o.compared == recorded.History {
-		return nil
+// A put may arrive late, also that of a former leader. So the last tokens of this opening and of the earlier ones stay
+// known without a claim.
+const (
+	ownTokensKept     = 7
+	earlierTokensKept = 32
+)
+
+// worthKeeping returns those tokens that a claim has, or may still get.
+func (o *owner) worthKeeping(tokens []tier.ID, claims []tier.Claim) (kept []tier.ID) {
+	left := map[bool]int{true: ownTokensKept, false: earlierTokensKept}
+	for _, token := range slices.Backward(tokens) {
+		own := o.isMine(token)
+		left[own]--
+		if left[own] >= 0 || slices.ContainsFunc(claims, func(c tier.Claim) bool { return c.Token == token }) {
+			kept = append(kept, token)
+		}
 	}
-	err := (*points).Compare(ctx, o.m.bucket, recorded)
-	if errors.Is(err, tier.ErrNotCompared) { // the task of the points reports it
-		return nil
-	}
-	if err == nil {
-		o.compared = recorded.History
-	}
-	return err
+	slices.Reverse(kept)
+	return kept
 }
 
 // Enroll prepares a single store that is about to found a cluster. The nodes have other directories, so
@@ -351,16 +380,6 @@ func (m *Manager) Enroll(ctx context.Context) error {
 		_, err = m.fork(ctx, id, reason)
 	}
 	return err
-}
-
-// fork gives the store a new history.
-func (m *Manager) fork(ctx context.Context, id tier.Identity, reason error) (tier.Identity, error) {
-	id.History = tier.NewID()
-	err := m.o.Store.SetProperty(ctx, tier.Property, id.String())
-	if err == nil {
-		m.o.Store.Report(storage.Event{Kind: storage.EventTierForked, File: id.History.String(), Err: reason})
-	}
-	return id, err
 }
 
 // stateSegmentBytes is the size of the segments of the state topic.

@@ -1,17 +1,18 @@
 package points
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/store/catalog"
+	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/log"
@@ -19,143 +20,62 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// This file has the rule that lets a point expire: within a history, each point has all topics and records of the
-// one before it, except for deleted topics, records below a log start, and what compaction has removed.
+// Tokens show that a disk was set back, and a repair records that it gives up records. Package manager then begins a
+// new history, before this package sees the old one.
 //
-// A running store keeps that rule by itself. A stopped one can break it, when its disk is set back to a snapshot
-// or a repair gives up records. So each opening compares the store with the newest point, before it claims the
-// bucket. A store that has less begins a new history, and nothing expires the points that it leaves behind.
-//
-// Some points leave nothing on the disk that separates a loss from compaction or a deletion, such as those of an earlier
-// release. A store that differs from such a point has most likely lost nothing. It continues its history, and keeps
-// only that point.
+// Two things leave no such trace: files that vanish from a disk or are cut by recovery, and a snapshot from just before
+// a point without a token. So a store also checks the newest point once, before it adds or deletes one. The check
+// ignores every offset that compaction or a deletion may have touched, and so an ordinary store always passes it.
 
-// errUnexplained reports a difference between the store and a point that may or may not be a loss.
-var errUnexplained = errors.New("the store cannot show that it has all of a restore point")
+// markOf returns the part of a token that is in the name of its point.
+func markOf(token tier.ID) uint32 { return uint32(token >> 32) }
 
-// Compare implements tier.Points.
-func (w *Writer) Compare(ctx context.Context, b bucket.Bucket, owner tier.Owner) error {
-	w.lineage.inherit(owner.History, w.storedReceipt().Keeps)
-	n, p, err := loadNewest(ctx, b, owner.History)
+// check returns tier.ErrBehind or tier.ErrKept if the store must leave the history that has some points.
+func (w *Writer) check(ctx context.Context, names []Name) error {
+	newest, base := w.memory.newest, w.memory.base
+	owner, err := w.o.Table.Owner()
 	if err != nil {
 		return err
 	}
-	if p == nil {
-		w.follows.Store(new(w.predecessors(ctx, b, owner.Ancestors)))
-		w.uncompared.Store(nil)
-		return nil
-	}
-	w.lineage.inherit(n.History, p.Keeps)
-	r := w.readReceipt(n, p)
-	if r == receiptNeedless && !owner.Cluster { // the point is from before the store has founded its cluster
-		r = receiptNone
-	}
-	err = w.compareWith(ctx, n, p, r)
-	if errors.Is(err, errUnexplained) {
-		w.lineage.keep(n)
-	} else if err != nil {
-		w.uncompared.Store(&err)
+	receipt := w.o.Receipt
+	if err := checkKept(names, receipt.Keeps); err != nil {
 		return err
 	}
-	w.lineage.reach(n)
-	w.uncompared.Store(nil)
-	return nil
-}
-
-// compareBase compares the store with the point that the next one will follow, if that is newer than all that it has
-// written or was compared with. Such a point has arrived late, or Compare could not see it. The store has claimed
-// its history by now, so it keeps a point of which it has less.
-func (w *Writer) compareBase(ctx context.Context) error {
-	m := w.memory
-	if m.base == nil {
+	isVouched := receipt.Covers(newest.History.String(), newest.ID()) ||
+		slices.ContainsFunc(owner.Tokens, func(token tier.ID) bool { return markOf(token) == newest.random })
+	isRead := base != nil && base.Name == newest.object()
+	switch {
+	case !isVouched && !isRead:
+		return fmt.Errorf("%w: it has no record of a restore point that it cannot read", tier.ErrBehind)
+	case !isVouched && base.Receipt:
+		return fmt.Errorf("%w: %s shows that its disk was set back or repaired", tier.ErrBehind, datadir.ReceiptFile)
+	case base == nil:
 		return nil
+	case !isVouched && w.o.Off: // the point stays anyway, and may be from long before an unrecorded deletion
+		return checkKept(names, base.Keeps)
 	}
-	w.lineage.inherit(m.history, m.base.Keeps)
-	n, _ := parseName(m.history, m.base.Name) // the point was loaded by that name
-	if n.Sequence <= w.lineage.reached(m.history).Sequence {
-		return nil
-	}
-	r := w.readReceipt(n, m.base)
-	if r == receiptKept && w.hasTriedReceipt { // this receipt was written without a look at the point
-		r = receiptNone
-	}
-	err := w.compareWith(ctx, n, m.base, r)
-	if errors.Is(err, errUnexplained) || errors.Is(err, tier.ErrBehind) {
-		w.lineage.keep(n)
-	} else if err != nil {
+	if err := w.compare(ctx, base, isVouched); err != nil {
 		return err
 	}
-	w.lineage.reach(n)
-	return nil
+	return checkKept(names, base.Keeps)
 }
 
-// keepUnread keeps the points after the base that the store has not written, and cannot read. They may be readable
-// later, or by a newer release, and then have more than the store.
-func (w *Writer) keepUnread() {
-	m := w.memory
-	reached := w.lineage.reached(m.history)
-	for _, n := range m.unread {
-		isOwn := n.Sequence <= reached.Sequence || !w.hasTriedReceipt && w.hasReceipt(n)
-		if !isOwn {
-			w.lineage.keep(n)
+// checkKept returns tier.ErrKept if one of the points is among the objects that release 0.6.0 has kept.
+func checkKept(names []Name, keeps []string) error {
+	for _, object := range keeps {
+		if i := slices.IndexFunc(names, func(n Name) bool { return n.object() == object }); i >= 0 {
+			return fmt.Errorf("%w: %s may have records that the store has lost", tier.ErrKept, names[i].ID())
 		}
-	}
-	m.unread = nil
-}
-
-// followsMax limits point.Follows.
-const followsMax = 100
-
-// predecessors returns point.Follows for a history without points. If in doubt it returns nothing, which only makes
-// a restore ask for the store.
-func (w *Writer) predecessors(ctx context.Context, b bucket.Bucket, ancestors []tier.ID) []string {
-	for _, history := range slices.Backward(ancestors) {
-		n, p, err := loadNewest(ctx, b, history)
-		if err == nil && p == nil {
-			continue
-		}
-		if err != nil || w.compareWith(ctx, n, p, w.readReceipt(n, p)) != nil {
-			return nil
-		}
-		return append([]string{p.Name}, p.Follows[:min(len(p.Follows), followsMax-1)]...)
 	}
 	return nil
 }
 
-// loadNewest returns the newest point of a history that can be read, or nil.
-func loadNewest(ctx context.Context, b bucket.Bucket, history tier.ID) (Name, *point, error) {
-	names, err := list(ctx, b, history)
-	if err != nil {
-		return Name{}, nil, err
-	}
-	for _, n := range slices.Backward(names) {
-		if p, err := load(ctx, b, n); !unreadable(err) {
-			return n, p, err
-		}
-	}
-	return Name{}, nil, nil
-}
-
-// Topics implements tier.Points.
-func (w *Writer) Topics(ctx context.Context, s tier.Session) (map[storage.TopicID]bool, error) {
-	_, p, err := loadNewest(ctx, s.Bucket, s.History)
-	if p == nil {
-		return nil, err
-	}
-	topics := map[storage.TopicID]bool{}
-	for _, part := range p.Partitions {
-		topics[p.keyOf(part).Topic] = true
-	}
-	return topics, nil
-}
-
-// compareWith returns tier.ErrBehind if the store lacks something of a point, or has lost the receipt that would
-// explain a difference. It returns tier.ErrNotCompared if a damaged partition hides the answer, and errUnexplained
-// if only a record that the store never had would give it.
-func (w *Writer) compareWith(ctx context.Context, n Name, p *point, r receipt) error {
+// compare returns tier.ErrBehind if the store lacks a partition or some files of a point. isVouched is set if the
+// store has a record of the point.
+func (w *Writer) compare(ctx context.Context, p *point, isVouched bool) error {
 	c, err := w.o.Cut(ctx)
 	if err != nil {
-		return fmt.Errorf("%w: %w", tier.ErrNotCompared, err)
+		return err
 	}
 	defer c.Release()
 	deleted, err := w.o.Table.Deletions() // after the cut: a deletion is recorded before it takes effect
@@ -163,203 +83,75 @@ func (w *Writer) compareWith(ctx context.Context, n Name, p *point, r receipt) e
 		return err
 	}
 	present := make(map[tier.Key]*catalog.CutPartition, len(c.Partitions))
-	topics := map[storage.TopicID]bool{}
 	for _, local := range c.Partitions {
-		key := tier.KeyOf(local.Log)
-		present[key] = local
-		topics[key.Topic] = true
+		present[tier.KeyOf(local.Log)] = local
 	}
-	var undecided, unexplained error
 	for _, part := range p.Partitions {
 		key := p.keyOf(part)
 		local := present[key]
-		lost, unsure := "", false
-		switch {
-		case local != nil:
-			lost, unsure, err = w.comparePartition(local, part, r)
-		case deleted[key.Topic] != 0:
+		if local == nil && deleted[key.Topic] == 0 {
+			return fmt.Errorf("%w: it lacks %s, and has recorded no deletion", tier.ErrBehind, part.name())
+		}
+		if local == nil {
 			continue
-		case !p.Receipt && !topics[key.Topic]: // earlier releases record no deletion of a topic that is not tiered
-			unsure = true
-		default:
-			lost = "this partition"
 		}
-		verb := "has lost"
-		if unsure && r == receiptLost {
-			verb = "was set back or repaired, and may have lost"
-			lost = fmt.Sprintf("records before offset %d", part.End)
-		} else if unsure {
-			unexplained = errUnexplained
-		}
+		lost, err := w.lacks(local, part, isVouched)
 		switch {
 		case err != nil:
 			return err
-		case lost == "":
-		case local != nil && local.Log.Failed() != nil: // a repair may still bring the records back
-			undecided = fmt.Errorf("%w: %s: %w", tier.ErrNotCompared, part.name(), local.Log.Failed())
+		case !lost:
+		case local.Log.Failed() != nil: // a repair may still bring the records back
+			return fmt.Errorf("%s: %w", part.name(), local.Log.Failed())
+		case local.Log.Frontiers().LogStart != local.Start: // a deletion has overtaken the check
+			return fmt.Errorf("%s: %w", part.name(), segment.ErrGone)
 		default:
-			return fmt.Errorf("%w: %s: it %s %s, which the restore point %s of %s has. That point stays until you delete the store %v "+
-				"with 'oncelog restore --forget'. To get its records, restore it into another directory",
-				tier.ErrBehind, part.name(), verb, lost, n.ID(), n.Time.UTC().Format(time.RFC3339), n.History)
+			return fmt.Errorf("%w: %s has lost records before offset %d", tier.ErrBehind, part.name(), part.End)
 		}
 	}
-	return cmp.Or(undecided, unexplained)
+	return nil
 }
 
-// comparePartition describes the records that the store has lost of a partition. If it finds none, it reports whether
-// some may be lost all the same.
-func (w *Writer) comparePartition(local *catalog.CutPartition, part *partition, r receipt) (lost string, unsure bool, err error) {
-	if r != receiptNone {
-		lost, err = w.lostIn(local, part, r)
-		return lost, lost == "" && r == receiptLost && mayHideLoss(local, part), err
+// lacks reports whether a log has lost its end, its start or a part of a segment since a point. Offsets that cannot be
+// read are not lost yet: the next point takes them from this one, or fails.
+func (w *Writer) lacks(local *catalog.CutPartition, part *partition, isVouched bool) (bool, error) {
+	l, key := local.Log, tier.KeyOf(local.Log)
+	end, wasOpen := w.o.Ends[key]
+	if !wasOpen {
+		end = l.Frontiers().LogEnd
 	}
-	// Only what a receipt would not explain either is certain.
-	lost, err = w.lostIn(local, part, receiptKept)
-	if lost != "" || err != nil {
-		return lost, false, err
+	if end < part.End || hasOtherEnd(local, part) {
+		return true, nil
 	}
-	suspected, err := w.lostIn(local, part, receiptLost)
-	return "", suspected != "" || mayHideLoss(local, part), err
+	// The repairs of earlier releases record nothing but a new leader epoch.
+	mayBeRepaired := !isVouched && local.Epoch > part.Epoch
+	if (local.Files.Gapless() || mayBeRepaired) && hasShorterSegment(local, part) {
+		return true, nil
+	}
+	from, next := max(local.Start, part.Segments[0].Base), min(l.LocalStart(), part.End)
+	uploaded, err := w.o.Table.Covers(key, from, next)
+	if uploaded || err != nil {
+		return false, err
+	}
+	return local.Files.Gapless() || checkGap(l, from, next) != nil, nil
 }
 
-// lostIn describes the first records that a point has of a partition and the store has not, or returns "". Offsets
-// that cannot be read are not lost yet: the next point takes them from this one, or fails.
-func (w *Writer) lostIn(local *catalog.CutPartition, part *partition, r receipt) (string, error) {
-	l := local.Log
-	if end := l.Frontiers().LogEnd; end < part.End {
-		return fmt.Sprintf("the offsets from %d to %d", end, part.End-1), nil
-	}
-	for i, s := range part.Segments {
-		next := part.segmentEnd(i)
-		onDisk := l.LocalStart() // first: a segment leaves the disk after its upload, or after the log start has passed it
-		uploaded, err := w.o.Table.Covers(tier.KeyOf(l), max(s.Base, l.Frontiers().LogStart), next)
-		if err != nil {
-			return "", err
-		}
-		// A cluster node is repaired from the others, which gives up no record but may leave empty batches.
-		if uploaded || len(s.Runs) == 0 || r == receiptNeedless {
-			continue
-		}
-		nowhere := next <= onDisk && (local.Files.Gapless() || checkGap(l, s.Base, next) != nil)
-		if nowhere || hasGivenUp(local, part, s, next, r) {
-			return fmt.Sprintf("records between the offsets %d and %d", s.Base, next-1), nil
-		}
-	}
-	if offset, replaced := hasOtherEnd(local, part); replaced {
-		return fmt.Sprintf("the records that ended at offset %d", offset), nil
-	}
-	return "", nil
-}
-
-// segmentEnd returns the offset at which the segment with an index ends.
-func (p *partition) segmentEnd(i int) int64 {
-	if i+1 < len(p.Segments) {
-		return p.Segments[i+1].Base
-	}
-	return p.End
-}
-
-// bytes returns the size of the batches of a segment.
-func (s *savedSegment) bytes() (size int64) {
-	for _, r := range s.Runs {
-		size += r.Size
-	}
-	return size
-}
-
-// hasGivenUp reports whether a repair has put empty batches in the place of records that a point has in a segment,
-// which ends at next.
-//
-// Compaction and erasure also shrink a segment, and may leave empty batches in it. A cleaning that removes only
-// tombstones, or is interrupted, moves no offset. So only the receipt shows that no repair has run instead.
-func hasGivenUp(local *catalog.CutPartition, part *partition, s savedSegment, next int64, r receipt) bool {
-	if size, err := hook.Log(local.Log).Tier().Bytes(s.Base, next); err != nil || size >= s.bytes() {
-		return false
-	}
-	if r == receiptKept && s.Base < local.Start {
-		return false
-	}
-	from := max(s.Base, local.Start)
-	if !local.Files.Gapless() && (r == receiptKept || isCleanedFurther(local, part)) {
-		from = max(from, local.Cleaned, local.Files.Rewritten())
-	}
-	return hasEmptyBatch(local.Log, from, next)
-}
-
-func isCleanedFurther(local *catalog.CutPartition, part *partition) bool {
-	return local.Cleaned > part.Cleaned || local.Files.Rewritten() > part.Rewritten
-}
-
-// mayHideLoss reports whether compaction or a deletion may have removed the batches that would show a loss. That
-// holds for every compacted partition that differs from the point, also if the point is the more compacted one.
-func mayHideLoss(local *catalog.CutPartition, part *partition) bool {
-	switch {
-	case part.Start >= part.End:
-		return false
-	case local.Start >= part.End:
-		return true
-	case local.Files.Gapless():
-		return false
-	case local.Cleaned != part.Cleaned || local.Files.Rewritten() != part.Rewritten:
-		return true
-	}
-	return hasOtherSizes(local, part)
-}
-
-// hasOtherSizes reports whether a log differs in size from a point, in a segment that the point has compacted.
-func hasOtherSizes(local *catalog.CutPartition, part *partition) bool {
-	for i := range part.Segments {
-		s, next := &part.Segments[i], part.segmentEnd(i)
-		if len(s.Runs) == 0 || next <= local.Start || s.Base >= max(part.Cleaned, part.Rewritten) {
-			continue
-		}
-		if size, err := hook.Log(local.Log).Tier().Bytes(s.Base, next); err != nil || size != s.bytes() {
-			return true
-		}
-	}
-	return false
-}
-
-// checkGap returns the error that a reader gets for the offsets [from, next), which have no batch. It returns
-// nil if compaction or a deletion has removed them.
-func checkGap(l *log.Log, from, next int64) error {
-	from = max(from, l.Frontiers().LogStart)
-	if from >= next {
-		return nil
-	}
-	f, err := l.Read(from, log.ReadOptions{BytesMax: -1})
-	if err == nil {
-		f.Close()
-	}
-	if _, deleted := errors.AsType[*log.OffsetError](err); deleted {
-		return nil
-	}
-	return err
-}
-
-// hasEmptyBatch reports whether some of the offsets [from, next) are in a batch without records.
-func hasEmptyBatch(l *log.Log, from, next int64) (found bool) {
-	for from < next && !found {
-		f, err := l.Read(from, log.ReadOptions{})
-		if err != nil {
+// hasShorterSegment reports whether a log has fewer bytes than a point for a segment that is wholly on its disk.
+func hasShorterSegment(local *catalog.CutPartition, part *partition) bool {
+	return slices.ContainsFunc(part.Segments, func(s savedSegment) bool {
+		if len(s.Runs) == 0 {
 			return false
 		}
-		for b := range f.Batches() {
-			found = found || (b.BaseOffset() < next && b.RecordCount() == 0)
+		size, err := hook.Log(local.Log).Tier().Bytes(s.Base, s.Runs[len(s.Runs)-1].Next)
+		for _, r := range s.Runs {
+			size -= r.Size
 		}
-		before := from
-		from = f.NextOffset()
-		f.Close()
-		if from <= before {
-			break
-		}
-	}
-	return found
+		return err == nil && size < 0 && s.Base >= max(local.Start, local.Log.LocalStart())
+	})
 }
 
 // hasOtherEnd reports whether a log has another batch than a point at the point's last offset. Clients have then
 // written again to offsets that the log had lost.
-func hasOtherEnd(local *catalog.CutPartition, part *partition) (offset int64, replaced bool) {
+func hasOtherEnd(local *catalog.CutPartition, part *partition) bool {
 	var last run
 	for _, s := range part.Segments {
 		if len(s.Runs) > 0 {
@@ -370,26 +162,73 @@ func hasOtherEnd(local *catalog.CutPartition, part *partition) (offset int64, re
 	if !local.Files.Gapless() {
 		unchanged = max(unchanged, local.Cleaned, local.Files.Rewritten(), part.Cleaned, part.Rewritten)
 	}
-	offset = last.Next - 1
-	if offset < unchanged {
-		return offset, false
+	if last.Next <= unchanged {
+		return false
 	}
-	f, err := local.Log.Read(offset, log.ReadOptions{BytesMax: -1})
+	f, err := local.Log.Read(last.Next-1, log.ReadOptions{BytesMax: -1})
 	if err != nil {
-		return offset, false
+		return false
 	}
 	defer f.Close()
 	for b := range f.Batches() {
-		return offset, b.BaseOffset() >= unchanged && xxhash.Sum64(b[:batch.HeaderSize]) != last.LastSum
+		return b.BaseOffset() >= unchanged && xxhash.Sum64(b[:batch.HeaderSize]) != last.LastSum
 	}
-	return offset, false
+	return false
 }
 
-// hasRecordsOf reports whether the packs of a point have some records of tiered segments.
-func (p *point) hasRecordsOf(segments []tier.Entry) bool {
-	partitions := p.byKey()
-	return slices.ContainsFunc(segments, func(e tier.Entry) bool {
-		part := partitions[e.Key]
-		return part != nil && max(e.Base, part.Segments[0].Base) < min(e.Next, part.End)
-	})
+// followsMax limits point.Follows.
+const followsMax = 100
+
+// predecessors returns point.Follows for the first point of a history. If in doubt it returns nothing, which only makes
+// a restore ask for the store.
+func (w *Writer) predecessors(ctx context.Context, b bucket.Bucket) []string {
+	owner, _ := w.o.Table.Owner() // after an error it has no ancestors
+	for _, history := range slices.Backward(owner.Ancestors) {
+		if strings.HasSuffix(w.o.Property(datadir.BehindProperty), history.String()) {
+			return nil
+		}
+		p, err := loadNewest(ctx, b, history)
+		if err == nil && p == nil {
+			continue
+		}
+		if err != nil || w.compare(ctx, p, false) != nil {
+			return nil
+		}
+		return append([]string{p.Name}, p.Follows[:min(len(p.Follows), followsMax-1)]...)
+	}
+	return nil
+}
+
+// loadNewest returns the newest point of a history that can be read, or nil.
+func loadNewest(ctx context.Context, b bucket.Bucket, history tier.ID) (*point, error) {
+	names, err := list(ctx, b, history)
+	for _, n := range slices.Backward(names) {
+		if p, err := load(ctx, b, n); !unreadable(err) {
+			return p, err
+		}
+	}
+	return nil, err
+}
+
+// Newest implements tier.Points.
+func (w *Writer) Newest(ctx context.Context, b bucket.Bucket, history tier.ID) string {
+	names, _ := list(ctx, b, history) // the text is only a part of a warning
+	if len(names) == 0 {
+		return ""
+	}
+	n := names[len(names)-1]
+	return n.ID() + " of " + n.Time.UTC().Format(time.RFC3339)
+}
+
+// Topics implements tier.Points.
+func (w *Writer) Topics(ctx context.Context, s tier.Session) (map[storage.TopicID]bool, error) {
+	p, err := loadNewest(ctx, s.Bucket, s.History)
+	if p == nil {
+		return nil, err
+	}
+	topics := map[storage.TopicID]bool{}
+	for _, part := range p.Partitions {
+		topics[p.keyOf(part).Topic] = true
+	}
+	return topics, nil
 }

@@ -3,14 +3,20 @@ package points_test
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/tier"
+	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
+	"github.com/oncelog/oncelog/log/bucket"
 )
 
 func (s *site) deleteBelow(tp oncelog.TopicPartition, below int64) {
@@ -60,183 +66,122 @@ func (s *site) hasPoint(id string) bool {
 	return slices.ContainsFunc(points, func(p oncelog.RestorePoint) bool { return p.ID == id })
 }
 
-var cleanups = map[string]oncelog.Cleanup{"plain": oncelog.CleanupDelete, "compacted": oncelog.CleanupCompact}
-
-func TestCompare_OldSnapshotKeepsTheNewerPoint(t *testing.T) {
-	record := func(s *site) { s.append(orders, []byte("only in the point")) }
-	for name, steps := range map[string]struct{ lost, afterwards func(*site) }{
-		"records":       {record, func(*site) {}},
-		"other records": {record, func(s *site) { s.fill(orders, 4<<10, 1<<10) }},
-		"a topic":       {func(s *site) { must(s.t, s.CreateTopic(ctx, "new", oncelog.TopicConfig{})) }, func(*site) {}},
-	} {
-		for kind, cleanup := range cleanups {
-			t.Run(name+"/"+kind, func(t *testing.T) {
-				s := newSite(t, true, oncelog.TopicConfig{Cleanup: cleanup})
-				s.write(2, time.Minute)
-				snapshot := s.disk().KillClone()
-				steps.lost(s)
-				s.after(time.Minute)
-				newest, want := s.newestPoint(), values(t, s.Store, orders)
-
-				forks := s.startOn(snapshot)
-				steps.afterwards(s)
-				s.outlastRetention()
-				if len(*forks) != 1 || !errors.Is((*forks)[0], tier.ErrBehind) || !strings.Contains((*forks)[0].Error(), newest) {
-					t.Errorf("the warnings are %v", *forks)
-				}
-				if got := s.chosen(); got != "" {
-					t.Errorf("a restore takes %s without asking", got)
-				}
-				if got := values(t, s.restored(newest).Store, orders); !slices.Equal(got, want) {
-					t.Errorf("the point has %q, want %q", got, want)
-				}
-			})
-		}
-	}
-}
-
-func TestCompare_RepairKeepsThePointWithTheLostRecords(t *testing.T) {
-	for kind, cleanup := range cleanups {
-		t.Run(kind, func(t *testing.T) {
-			s := newSite(t, true, oncelog.TopicConfig{Cleanup: cleanup, SegmentBytes: 2 << 10})
-			s.grow()
-			s.grow()
-			newest := s.newestPoint()
-			must(t, s.Close(ctx))
-			must(t, s.disk().Remove(fmt.Sprintf("data/orders-0/%020d.log", 2)))
-			_, err := oncelog.Repair(ctx, "data", oncelog.RepairOptions{FS: s.disk(), Apply: true})
-			must(t, err)
-			forks := s.startOn(s.disk())
-			s.outlastRetention()
-			if len(*forks) != 1 || !s.hasPoint(newest) {
-				t.Errorf("the point stays: %v; the warnings are %v", s.hasPoint(newest), *forks)
-			}
-			forks = s.startOn(s.disk())
-			if s.after(time.Minute); len(*forks) > 0 {
-				t.Errorf("the next start begins another history: %v", *forks)
-			}
-		})
-	}
-}
-
-// loseSegment stops the store, and removes all files of a segment of orders.
-func (s *site) loseSegment(base int64) {
-	must(s.t, s.Close(ctx))
-	entries, err := s.disk().ReadDir("data/orders-0")
-	must(s.t, err)
-	for _, e := range entries {
-		if strings.HasPrefix(e.Name(), fmt.Sprintf("%020d.", base)) {
-			must(s.t, s.disk().Remove("data/orders-0/"+e.Name()))
-		}
-	}
-}
-
-func (s *site) compact() {
+// The stories of package tiersim have the combinations of losses, and check that the points stay.
+func TestWrite_AfterASnapshotNamesThePointAndHasNoSuccessor(t *testing.T) {
+	s := newSite(t, true, oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact})
+	s.write(2, time.Minute)
+	snapshot := s.disk().KillClone()
+	s.write(1, time.Minute)
+	newest := s.newestPoint()
+	s.startOn(snapshot)
+	s.fill(orders, 4<<10, 1<<10)
 	_, err := s.Compact(ctx, orders, oncelog.CompactOptions{Active: true})
-	must(s.t, err)
+	must(t, err)
+	forks := s.startOn(s.disk())
+	s.after(time.Minute)
+	if len(*forks) != 1 || !errors.Is((*forks)[0], tier.ErrBehind) || !strings.Contains((*forks)[0].Error(), newest) {
+		t.Errorf("the warnings are %v", *forks)
+	}
+	if got := s.chosen(); got != "" {
+		t.Errorf("a restore takes %s without asking", got)
+	}
 }
 
-// The store is not repaired, and only a reader of the lost offsets would notice.
-func TestWrite_KeepsThePointWithALostSegment(t *testing.T) {
-	for kind, cleanup := range cleanups {
-		for _, base := range []int64{0, 1} {
-			t.Run(fmt.Sprint(kind, "/", base), func(t *testing.T) {
-				s := newSite(t, true, oncelog.TopicConfig{Cleanup: cleanup, SegmentBytes: 2 << 10})
-				s.fill(orders, 6<<10, 1<<10)
-				s.after(time.Minute)
-				newest := s.newestPoint()
-				s.loseSegment(base)
-				s.open()
-				for range 30 {
-					s.append(quiet, []byte("a later record"))
-					s.Work(ctx)
-					s.now.Add(time.Hour.Milliseconds())
-					if err := s.SyncTier(ctx); err != nil && !errors.Is(err, oncelog.ErrCorrupt) {
-						t.Fatal(err)
-					}
-				}
-				if !s.hasPoint(newest) {
-					t.Error("the only copy of the records has expired")
-				}
-			})
+func TestRepair_BeginsAHistoryOnlyIfItGivesUpRecords(t *testing.T) {
+	for _, tiered := range []bool{false, true} {
+		s := newSite(t, true, oncelog.TopicConfig{Tiered: tiered, SegmentBytes: 2 << 10})
+		s.grow()
+		s.grow()
+		must(t, s.Close(ctx))
+		must(t, s.disk().Remove(fmt.Sprintf("data/orders-0/%020d.log", 2)))
+		_, err := oncelog.Repair(ctx, "data", oncelog.RepairOptions{FS: s.disk(), Apply: true, Bucket: s.bucket})
+		must(t, err)
+		forks := s.startOn(s.disk())
+		s.after(time.Minute)
+		s.restart()
+		s.after(time.Minute)
+		if keepsID := len(*forks) == 0; keepsID != tiered || len(*forks) > 1 || (s.chosen() != "") != tiered {
+			t.Errorf("the bucket has the records: %v; a restore takes %q; the warnings are %v", tiered, s.chosen(), *forks)
 		}
 	}
 }
 
-// The store runs without its bucket after the loss, and removes the batches that would show it.
-func TestCompare_RemovalDoesNotHideALoss(t *testing.T) {
-	for loss, lose := range map[string]func(s *site, snapshot *oncelog.MemFS) *oncelog.MemFS{
-		"snapshot": func(_ *site, snapshot *oncelog.MemFS) *oncelog.MemFS { return snapshot },
-		"repair": func(s *site, _ *oncelog.MemFS) *oncelog.MemFS {
-			s.loseSegment(2)
-			_, err := oncelog.Repair(ctx, "data", oncelog.RepairOptions{FS: s.disk(), Apply: true})
-			must(s.t, err)
-			return s.disk()
-		},
-	} {
-		for removal, remove := range map[string]func(*site){"compaction": (*site).compact, "trim": func(s *site) { s.deleteBelow(orders, -1) }} {
-			t.Run(loss+"/"+removal, func(t *testing.T) {
-				s := newSite(t, true, oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete | oncelog.CleanupCompact, SegmentBytes: 2 << 10})
-				s.grow()
-				snapshot := s.disk().KillClone()
-				s.grow()
-				newest, withBucket := s.newestPoint(), s.options.Tier
-				s.options.Tier = oncelog.TierOptions{}
-				s.startOn(lose(s, snapshot))
-				s.fill(orders, 8<<10, 1<<10)
-				remove(s)
-				s.options.Tier = withBucket
-				forks := s.startOn(s.disk())
-				s.outlastRetention()
-				if len(*forks) != 1 || !s.hasPoint(newest) {
-					t.Errorf("the point stays: %v; the warnings are %v", s.hasPoint(newest), *forks)
-				}
-			})
+func TestRestore_TakesAMovedDirectoryWithoutAsking(t *testing.T) {
+	s, root := newSite(t, true, oncelog.TopicConfig{}), t.TempDir()
+	s.bucket = membucket.New()
+	o := oncelog.Options{Manual: true, Direct: true, Tier: oncelog.TierOptions{Bucket: s.bucket}}
+	ids := map[string]bool{}
+	for i := range 3 {
+		dir := filepath.Join(root, fmt.Sprint(i))
+		store, err := oncelog.Open(dir, o)
+		must(t, err)
+		must(t, errors.Join(store.CreateTopic(ctx, fmt.Sprint("topic", i), oncelog.TopicConfig{}), store.SyncTier(ctx)))
+		id := store.Metrics().Tier.Store
+		must(t, errors.Join(store.Close(ctx), os.CopyFS(filepath.Join(root, fmt.Sprint(i+1)), os.DirFS(dir))))
+		if got := s.chosen(); got != id || ids[id] {
+			t.Fatalf("after %d moves a restore takes %q, want the new id %s", i, got, id)
 		}
+		ids[id] = true
 	}
 }
 
-// The store is killed before a point has recorded the removal.
-func TestCompare_RemovedRecordsAreNotLost(t *testing.T) {
-	deleteTopic := func(s *site) {
-		must(s.t, s.DeleteTopic(ctx, orders.Topic))
-		must(s.t, s.CreateTopic(ctx, orders.Topic, oncelog.TopicConfig{Partitions: 2}))
+func TestWrite_DiskThatTakesNoTokenStillGetsItsPoint(t *testing.T) {
+	s := newSite(t, true, oncelog.TopicConfig{})
+	files := s.disk()
+	disk := faultfs.New(files, faultfs.Plan{})
+	must(t, s.Close(ctx))
+	s.options.FS = disk
+	failing, err := oncelog.Open("data", s.options)
+	must(t, err)
+	s.Store = failing
+	s.write(1, time.Minute)
+	s.append(orders, []byte("the last words"))
+	id := idOf(t, s)
+	disk.SetPlan(faultfs.Plan{Hook: func(op faultfs.Op) error {
+		if op.Kind == faultfs.Sync {
+			return syscall.EIO
+		}
+		return nil
+	}})
+	_ = s.SyncTier(ctx) // the other tasks meet the failure
+	if got := values(t, s.on(s.bucket.Clone()).restored("").Store, orders); len(got) != 2 {
+		t.Errorf("the newest point has %q", got)
 	}
-	for name, remove := range map[string]func(*site){
-		"deleted topic": deleteTopic,
-		"deleted topic, long without points": func(s *site) {
-			s.options.Tier.RestorePointInterval = -1
-			s.restart()
-			deleteTopic(s)
-			s.outlastRetention()
-			s.options.Tier.RestorePointInterval = 0
-		},
-		"trim": func(s *site) {
-			s.deleteBelow(orders, 3)
-			s.Work(ctx)
-		},
-		"compaction": (*site).compact,
-		"compaction without the bucket": func(s *site) {
-			withBucket := s.options.Tier
-			s.options.Tier = oncelog.TierOptions{}
-			s.restart()
-			s.fill(orders, 8<<10, 1<<10)
-			s.compact()
-			s.options.Tier = withBucket
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			s := newSite(t, true, oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete | oncelog.CleanupCompact, SegmentBytes: 2 << 10})
-			s.grow()
-			s.grow()
-			newest := s.newestPoint()
-			remove(s)
-			forks := s.startOn(s.disk().KillClone())
-			s.outlastRetention()
-			if len(*forks) > 0 || s.hasPoint(newest) {
-				t.Errorf("the point stays: %v; the warnings are %v", s.hasPoint(newest), *forks)
-			}
-		})
+	left := files.KillClone()
+	_ = s.Close(ctx) // it reports the failure again
+	s.options.FS = left
+	s.open()
+	s.after(time.Minute)
+	if idOf(t, s) != id {
+		t.Error("the store has taken a new id")
+	}
+}
+
+// A put can arrive long after its request has failed, and a deletion can be refused for hours.
+func TestWrite_OldClaimsCostNoID(t *testing.T) {
+	s := newSite(t, true, oncelog.TopicConfig{})
+	s.write(1, time.Minute)
+	id, late := idOf(t, s), s.bucket.Names()[slices.IndexFunc(s.bucket.Names(), isClaim)]
+	content, _ := s.bucket.Content(late)
+	s.restart()
+	s.write(50, time.Second)
+	s.bucket.Set(late, content)
+	s.write(1, time.Second)
+	s.bucket.SetFaults(func(r membucket.Request) (f membucket.Fault) {
+		if r.Op == membucket.OpDelete {
+			f.Err = bucket.ErrDenied
+		}
+		return f
+	})
+	for range 3 * tier.ClaimsListed {
+		s.append(orders, []byte("order"))
+		_ = s.SyncTier(ctx) // it reports the refusals
+	}
+	s.bucket.SetFaults(nil)
+	s.checkRestores()
+	s.write(2, time.Second)
+	if claims := slices.DeleteFunc(s.bucket.Names(), func(name string) bool { return !strings.Contains(name, "-"+id.String()) }); idOf(t, s) != id || len(claims) != 1 {
+		t.Errorf("the id %v has become %v, and has the claims %q", id, idOf(t, s), claims)
 	}
 }
 

@@ -3,6 +3,7 @@ package points
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -266,4 +267,21 @@ func (r *segmentReader) newRun(pos, offset int64) (run, error) {
 	u.LastSum = xxhash.Sum64(piece[int64(len(piece))-u.LastSize:][:batch.HeaderSize])
 	u.extent, r.buffer = r.packer.add(piece)
 	return u, nil
+}
+
+// checkGap returns the error that a reader gets for the offsets [from, next), which have no batch. It returns
+// nil if compaction or a deletion has removed them.
+func checkGap(l *log.Log, from, next int64) error {
+	from = max(from, l.Frontiers().LogStart)
+	if from >= next {
+		return nil
+	}
+	f, err := l.Read(from, log.ReadOptions{BytesMax: -1})
+	if err == nil {
+		f.Close()
+	}
+	if _, deleted := errors.AsType[*log.OffsetError](err); deleted {
+		return nil
+	}
+	return err
 }

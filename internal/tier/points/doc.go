@@ -10,8 +10,8 @@
 // size of the store: small runs are merged, packs that are mostly unused are emptied, and old
 // points are thinned out. The first two upload local bytes again, and never read the bucket.
 //
-// A point writes nothing into the store, and a Writer starts from what the bucket has. So a new
-// leader continues with the runs of the old one, after comparing them with its own segments.
+// A point writes only its token into the store, and a Writer starts from what the bucket has. So a
+// new leader continues with the runs of the old one, after comparing them with its own segments.
 //
 // docs/reference/file-formats.md describes the objects.
 package points

@@ -3,10 +3,12 @@ package points_test
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/tier/membucket"
 )
 
 // write appends a record, and writes a point, a number of times.
@@ -89,5 +91,57 @@ func TestExpire_PointsTurnedOffKeepTheNewestAndItsSegments(t *testing.T) {
 	s.bucket.Remove(newest) // as the manual advises for a point that is no longer wanted
 	if days(); len(s.objects("packs"))+len(s.objects("segments")) > 0 {
 		t.Errorf("without the point the bucket keeps %v", s.bucket.Names())
+	}
+}
+
+// divertOnce gives the next request of a kind for the points to another bucket.
+func (s *site) divertOnce(op membucket.Op, wrong *membucket.Bucket) {
+	s.bucket.SetFaults(func(r membucket.Request) (f membucket.Fault) {
+		if r.Op == op && strings.Contains(r.Name, "/points/") {
+			f.Elsewhere, wrong = wrong, nil
+		}
+		return f
+	})
+}
+
+func TestExpire_KeepsAPointThatItCannotReadWhileASegmentIsMissing(t *testing.T) {
+	s := newSite(t, true, oncelog.TopicConfig{SegmentBytes: 2 << 10})
+	s.grow()
+	whole := s.newestPoint()
+	s.tier()
+	s.after(time.Minute)
+	s.removeLastSegment()
+	s.outlastRetention()
+	s.divertOnce(membucket.OpGet, membucket.New())
+	s.after(time.Hour)
+	if !s.hasPoint(whole) {
+		t.Error("the only copy of the records has expired")
+	}
+}
+
+// An old copy of the bucket answers some requests of a store that writes no points, and lacks the newest one.
+func TestExpire_OldCopyOfTheBucketCostsTheNewestPointNothing(t *testing.T) {
+	for first := range 12 {
+		for length := 1; length <= 3; length++ {
+			s := newSite(t, true, oncelog.TopicConfig{})
+			s.write(1, time.Minute)
+			old := s.bucket.Clone()
+			s.write(1, time.Minute)
+			s.options.Tier.RestorePointInterval = -1
+			s.restart()
+			s.after(time.Minute)
+			requests := 0
+			s.bucket.SetFaults(func(membucket.Request) (f membucket.Fault) {
+				if first <= requests && requests < first+length {
+					f.Elsewhere = old
+				}
+				requests++
+				return f
+			})
+			s.now.Add(2 * time.Hour.Milliseconds())
+			_ = s.SyncTier(ctx) // it may notice the copy
+			s.bucket.SetFaults(nil)
+			s.checkRestores()
+		}
 	}
 }

@@ -24,12 +24,12 @@ type memory struct {
 	expected Name
 	newest   Name                    // of the last listing or upload; zero: there is none
 	base     *point                  // the newest point that could be read; nil: there is none
-	unread   []Name                  // the points after base, until the Writer has decided about them
 	earlier  map[tier.Key]*partition // those of base
 	current  bool                    // base is newest, has all its packs, and has exactly what is in saved
 	// unlisted is set until the points are listed after an upload, which may have gone to a wrong bucket.
 	unlisted bool
 	sequence int64 // the highest that a point has had
+	stamped  int64 // the end of the state topic if only the token of base has followed its cut; otherwise 0
 	lost     error // reports a newest point or its packs that have vanished, until Write has returned it
 
 	usable     map[string]int64 // sizes of the packs that the next point may name
@@ -83,7 +83,6 @@ func (m *memory) follow(ctx context.Context, s tier.Session) (names []Name, err 
 	if newest.Sequence < m.newest.Sequence {
 		m.lost = fmt.Errorf("%v had lost the newest restore point, %s, and has got a new one; make sure that it is not an old copy of the bucket", b, m.newest.ID())
 	}
-	m.unread = nil
 	for _, n := range slices.Backward(names) {
 		p, err := load(ctx, b, n)
 		if err == nil {
@@ -94,7 +93,6 @@ func (m *memory) follow(ctx context.Context, s tier.Session) (names []Name, err 
 		if !unreadable(err) {
 			return nil, err
 		}
-		m.unread = append(m.unread, n)
 	}
 	if _, err := m.listPacks(ctx, s); err != nil {
 		return nil, err

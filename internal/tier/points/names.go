@@ -18,7 +18,7 @@ type Name struct {
 	Sequence int64     // above that of all points that its writer could list
 	Time     time.Time // of the cut
 	stateEnd int64     // of the state topic of tiered storage
-	random   uint32
+	random   uint32    // the mark of its token, if it has one
 }
 
 // Formats of the last part of names.

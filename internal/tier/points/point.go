@@ -41,10 +41,10 @@ type point struct {
 	// Follows names the objects of the last points of earlier histories, whose topics and records the store had
 	// when this history began.
 	Follows []string `json:"follows,omitempty"`
-	// Keeps names the objects of the earlier points of this history that must not expire; see lineage.
-	Keeps []string `json:"keeps,omitempty"`
-	// Receipt is set if the store has recorded on its disk that it has all of this point.
-	Receipt bool `json:"receipt,omitempty"`
+	// Only release 0.6.0 sets these. Keeps names the objects of earlier points of this history that must not expire, and
+	// Receipt is set if the store has written datadir.ReceiptFile for this point.
+	Keeps   []string `json:"keeps,omitempty"`
+	Receipt bool     `json:"receipt,omitempty"`
 	// Removed is the time of the oldest removal of records that unused parts of packs may still
 	// have, or 0.
 	Removed    int64            `json:"removed,omitempty"`

@@ -18,8 +18,8 @@ const denseAge = time.Hour
 // sweeper deletes the points that have expired, and the packs that no point names. A pack goes one
 // sweep after its last point, so the sweep that takes it sees the hold of every restore that has found the point.
 //
-// An old point is deleted only if the newest point is whole, and is known to replace it: lineage does not keep the
-// old one, and the bucket has all segments that have taken over its records.
+// An old point is deleted only if the newest point is whole, and the bucket has all segments that have taken over
+// its records.
 type sweeper struct {
 	retention time.Duration
 	ages      *clock.Clock
@@ -85,15 +85,10 @@ func orderedTimes(names []Name, now time.Time) []time.Time {
 	return times
 }
 
-// sweepIfDue deletes what is no longer needed. off is set if the store writes no points.
-func (w *sweeper) sweepIfDue(ctx context.Context, s tier.Session, m *memory, l *lineage, now time.Time, off bool) error {
-	if now.Sub(w.last).Abs() < w.interval() {
-		return nil
-	}
-	names, err := m.follow(ctx, s)
-	if err != nil {
-		return err
-	}
+func (w *sweeper) isDue(now time.Time) bool { return now.Sub(w.last).Abs() >= w.interval() }
+
+// sweep deletes what is no longer needed, given the listed points. off is set if the store writes no points.
+func (w *sweeper) sweep(ctx context.Context, s tier.Session, m *memory, names []Name, now time.Time, off bool) error {
 	var unread error // a point whose packs are not known, and must therefore all stay
 	for _, n := range names {
 		if w.noted[n] {
@@ -101,8 +96,10 @@ func (w *sweeper) sweepIfDue(ctx context.Context, s tier.Session, m *memory, l *
 		}
 		switch p, err := load(ctx, s.Bucket, n); {
 		case err == nil:
+			if err := checkKept(names, p.Keeps); err != nil {
+				return err
+			}
 			w.note(n, p)
-			l.inherit(n.History, p.Keeps)
 		case unreadable(err):
 			unread = cmp.Or(unread, fmt.Errorf("%w; no packs are deleted until it has expired, or you delete it", err))
 		default:
@@ -119,7 +116,7 @@ func (w *sweeper) sweepIfDue(ctx context.Context, s tier.Session, m *memory, l *
 	}
 	var doomed []Name
 	if m.current || off && m.isWhole() { // otherwise the newest point may be damaged, and an older one is all that is left
-		doomed, err = withoutLastCopies(ctx, s, l.withoutKept(s, expired(names, w.ages, w.retention)))
+		doomed, err = withoutLastCopies(ctx, s, expired(names, w.ages, w.retention))
 		if err != nil {
 			return err
 		}
@@ -163,6 +160,15 @@ func isLastCopy(ctx context.Context, s tier.Session, n Name, missing []tier.Entr
 		return true, nil
 	}
 	return err == nil && p.hasRecordsOf(missing), err
+}
+
+// hasRecordsOf reports whether the packs of a point have some records of tiered segments.
+func (p *point) hasRecordsOf(segments []tier.Entry) bool {
+	partitions := p.byKey()
+	return slices.ContainsFunc(segments, func(e tier.Entry) bool {
+		part := partitions[e.Key]
+		return part != nil && max(e.Base, part.Segments[0].Base) < min(e.Next, part.End)
+	})
 }
 
 // unused returns the packs that none of the points names, and that the next one will not name. It

@@ -15,9 +15,7 @@ import (
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/tier"
-	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Options configure a Writer.
@@ -25,16 +23,16 @@ type Options struct {
 	// Cut fixes the state of the store at one instant.
 	Cut   func(context.Context) (*catalog.Cut, error)
 	Table *tier.Table
-	FS    vfs.FS
-	Dir   string // of the store
-	Now   func() time.Time
-	Ages  *clock.Clock // decides how old a point is
-	// Report is called with warnings.
-	Report func(storage.Event)
+	// Property returns a property of the manifest.
+	Property func(name string) string
+	// Ends has the ends of the logs from before clients could append.
+	Ends map[tier.Key]int64
+	// Receipt is what release 0.6.0 has left in the directory.
+	Receipt datadir.Receipt
+	Now     func() time.Time
+	Ages    *clock.Clock // decides how old a point is
 	// Off is set if the store writes no points, so that Write is never called.
 	Off bool
-	// Cluster is set if the store is a cluster.
-	Cluster bool
 	// Retention is how far back the store can be restored.
 	Retention time.Duration
 	// BufferBytes limits the memory for packs. It is at least BufferBytesMin, or 0 for BufferBytesMax.
@@ -52,25 +50,18 @@ const (
 
 // Writer writes the restore points of a store that leads. It implements tier.Points.
 type Writer struct {
-	o       Options
-	lineage *lineage
+	o Options
 
-	// Only Write and Expire use these.
-	memory          *memory
-	sweeper         *sweeper
-	texts           datadir.TopicTexts
-	hasTriedReceipt bool
+	// Only Write and Expire use these, and o.Ends.
+	memory  *memory
+	sweeper *sweeper
+	texts   datadir.TopicTexts
 
-	// Set by Compare.
-	follows    atomic.Pointer[[]string] // for the first point of a history
-	uncompared atomic.Pointer[error]    // why no point may follow the newest yet; nil: one may
-
-	writingReceipt atomic.Bool
-
-	tables  sync.Map // cache of Needs: a segmentSet by Name
-	writing atomic.Bool
-	mu      sync.Mutex // leaf
-	stats   Stats      // guarded by mu
+	last     atomic.Pointer[Name]       // the newest point that it has checked or begun to publish
+	segments atomic.Pointer[segmentSet] // cache of Needs
+	writing  atomic.Bool
+	mu       sync.Mutex // leaf
+	stats    Stats      // guarded by mu
 }
 
 // Stats describes the restore points of a store.
@@ -82,7 +73,7 @@ type Stats struct {
 
 // NewWriter returns a Writer. It makes no request.
 func NewWriter(o Options) *Writer {
-	return &Writer{o: o, lineage: newLineage(o.Report), texts: datadir.TopicTexts{}}
+	return &Writer{o: o, texts: datadir.TopicTexts{}}
 }
 
 // Stats returns the current statistics. It is safe for concurrent use.
@@ -100,9 +91,6 @@ func (w *Writer) update(change func(*Stats)) {
 
 // Write writes a point if the store has changed since the last one.
 func (w *Writer) Write(ctx context.Context, s tier.Session) error {
-	if err := w.uncompared.Load(); err != nil {
-		return *err
-	}
 	w.writing.Store(true)
 	defer w.writing.Store(false)
 	w.enter(s.History)
@@ -119,18 +107,47 @@ func (w *Writer) Write(ctx context.Context, s tier.Session) error {
 
 // Expire deletes the objects that are no longer needed, about once an hour.
 func (w *Writer) Expire(ctx context.Context, s tier.Session) error {
-	if w.enter(s.History); w.o.Off {
-		w.memory = newMemory(s.History, w.lineage.reached(s.History)) // no later point needs a pack
+	w.enter(s.History)
+	if !w.sweeper.isDue(w.o.Now()) {
+		return nil
 	}
-	err := w.sweeper.sweepIfDue(ctx, s, w.memory, w.lineage, w.o.Now(), w.o.Off)
+	if w.o.Off {
+		w.memory = newMemory(s.History, w.reached(s.History)) // no later point needs a pack
+	}
+	names, err := w.follow(ctx, s)
 	w.update(func(t *Stats) { t.Newest = w.memory.newest.Time })
-	return err
+	if err != nil {
+		return err
+	}
+	return w.sweeper.sweep(ctx, s, w.memory, names, w.o.Now(), w.o.Off)
+}
+
+// reached returns the newest point of a history that the Writer has checked or begun to publish, or zero.
+func (w *Writer) reached(history tier.ID) Name {
+	if n := w.last.Load(); n != nil && n.History == history {
+		return *n
+	}
+	return Name{}
+}
+
+// follow lists the points, and checks the newest one if another process has written it.
+func (w *Writer) follow(ctx context.Context, s tier.Session) ([]Name, error) {
+	names, err := w.memory.follow(ctx, s)
+	newest := w.memory.newest
+	if err != nil || newest.Sequence <= w.reached(s.History).Sequence {
+		return names, err
+	}
+	if err := w.check(ctx, names); err != nil {
+		return nil, err
+	}
+	w.last.Store(&newest)
+	return names, nil
 }
 
 // enter forgets all that it knows of another history.
 func (w *Writer) enter(history tier.ID) {
 	if w.memory == nil || w.memory.history != history {
-		w.memory = newMemory(history, w.lineage.reached(history))
+		w.memory = newMemory(history, Name{})
 		w.sweeper = newSweeper(w.o.Retention, w.o.Ages)
 		w.update(func(t *Stats) { t.Newest, t.Current = time.Time{}, time.Time{} })
 	}
@@ -146,13 +163,15 @@ func (w *Writer) save(ctx context.Context, s tier.Session) error {
 			return err
 		}
 	}
-	if _, err := m.follow(ctx, s); err != nil || (idle && m.current) {
+	if _, err := w.follow(ctx, s); err != nil || (idle && m.current) {
 		return err
 	}
-	if err := w.compareBase(ctx); err != nil {
-		return err
+	var follows []string
+	if m.base == nil {
+		follows = w.predecessors(ctx, s.Bucket)
+	} else {
+		follows = m.base.Follows
 	}
-	w.keepUnread()
 	c, err := w.cut(ctx, s)
 	if err != nil {
 		return err
@@ -171,21 +190,24 @@ func (w *Writer) save(ctx context.Context, s tier.Session) error {
 	if err := c.Sync(ctx); err != nil {
 		return err
 	}
-	n := Name{History: s.History, Sequence: m.sequence + 1, Time: c.time, stateEnd: c.stateEnd, random: uint32(tier.NewID())}
+	claim, err := s.Stamp(ctx)
+	if err != nil {
+		return err
+	}
+	token := cmp.Or(claim.Token, tier.NewID()) // the store knows none for a point that has no token
+	n := Name{History: s.History, Sequence: m.sequence + 1, Time: c.time, stateEnd: c.stateEnd, random: markOf(token)}
 	p.Name = n.object()
-	p.Keeps = w.lineage.keeps(s.History)
-	if err := ctx.Err(); err != nil { // the directory may no longer belong to this store
-		return err
-	}
-	p.Receipt = w.writeReceipt(ctx, n, p.Keeps)
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	w.lineage.reach(n) // first: the point may arrive although the request fails
+	p.Follows = follows
+	w.last.Store(&n) // first: the point may arrive although the request fails
+	w.o.Ends = nil   // its own points go beyond them
 	if err := w.publish(ctx, s, p); err != nil {
 		return err
 	}
 	m.published(n, p, partitions)
+	m.stamped = 0
+	if claim.Progress == c.stateEnd+1 {
+		m.stamped = claim.Progress
+	}
 	w.sweeper.note(n, p)
 	w.update(func(t *Stats) { t.Current, t.Written = c.time, t.Written+1 })
 	return nil
@@ -203,7 +225,8 @@ func (w *Writer) isIdle(ctx context.Context, s tier.Session) (bool, error) {
 		return false, nil
 	}
 	for _, src := range c.sources {
-		if !m.saved[src.key].matches(src) {
+		onlyToken := src.Partition == tier.StatePartition && src.End == m.stamped
+		if !onlyToken && !m.saved[src.key].matches(src) {
 			return false, nil
 		}
 	}
@@ -220,11 +243,7 @@ func (p *point) erasureDue(now time.Time) bool {
 func (w *Writer) upload(ctx context.Context, s tier.Session, c *cut) (*point, map[tier.Key]*saved, error) {
 	m := w.memory
 	p := &point{Version: formatVersion, Began: c.time.UnixMilli(), Manifest: c.manifest, manifest: c.Manifest, Meta: c.Meta, Spans: c.Spans}
-	if follows := w.follows.Load(); follows != nil {
-		p.Follows = *follows
-	}
 	if m.base != nil {
-		p.Follows = m.base.Follows
 		erase := m.base.erasureDue(c.time)
 		if p.Began = m.base.Began; !erase {
 			p.Removed = m.base.Removed

@@ -188,7 +188,7 @@ func TestWrite_ObjectsStayBoundedOverMonths(t *testing.T) {
 		most = max(most, len(s.bucket.Names()))
 	}
 	// About 30 points are kept, and each names some tens of packs, most of which it shares with others.
-	if c := s.bucket.Counts(); most > 150 || c.Puts > 3*int64(rounds) || c.Gets > 3*int64(rounds) || c.Lists > 10*int64(rounds) {
+	if c := s.bucket.Counts(); most > 150 || c.Puts > 4*int64(rounds) || c.Gets > 4*int64(rounds) || c.Lists > 10*int64(rounds) {
 		t.Errorf("%d points took up to %d objects, and %+v", rounds, most, c)
 	}
 	s.checkRestores()
