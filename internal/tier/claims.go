@@ -126,14 +126,14 @@ type Hold struct {
 	From int64 `json:"from,omitempty"`
 	To   int64 `json:"to,omitempty"`
 
+	// With these fields the others are zero, so earlier releases take the entry for a hold of nothing.
+	//
 	// Point is the object of a restore point that is being restored, and Renewed the time in ms at which the restore
-	// was last known to run. The fields above are zero, so earlier releases take it for a hold of nothing.
+	// was last known to run.
 	Point   string `json:"point,omitempty"`
 	Renewed int64  `json:"renewed,omitempty"`
+	Stopped bool   `json:"stopped,omitempty"` // no hold, but the mark that the store has stopped
 }
-
-// HoldAll returns the hold of every segment of a history.
-func HoldAll(history ID) Hold { return Hold{History: history, All: true} }
 
 // holdsBytesMax limits the content of a claim. That is enough for half a million partitions.
 const holdsBytesMax = 64 << 20
@@ -143,27 +143,7 @@ func seal(text []byte) []byte { return fmt.Appendf(slices.Clip(text), "\n%08x\n"
 
 // Put stores the claim, and reads it back.
 func (c Claim) Put(ctx context.Context, b bucket.Bucket, holds []Hold) error {
-	return c.put(ctx, b, holds)
-}
-
-// PutStopped stores the claim again with the mark that its store has stopped. The next opening replaces the claim.
-func (c Claim) PutStopped(ctx context.Context, b bucket.Bucket, holds []Hold) error {
-	return c.put(ctx, b, holds, claimEntry{Stopped: true})
-}
-
-// claimEntry is an element of the content of a claim: a hold, or the mark of a stopped store. Earlier releases take
-// that mark for a hold of nothing.
-type claimEntry struct {
-	Hold
-	Stopped bool `json:"stopped,omitempty"`
-}
-
-func (c Claim) put(ctx context.Context, b bucket.Bucket, holds []Hold, marks ...claimEntry) error {
-	entries := append([]claimEntry{}, marks...)
-	for _, h := range holds {
-		entries = append(entries, claimEntry{Hold: h})
-	}
-	text, err := json.Marshal(entries)
+	text, err := json.Marshal(append([]Hold{}, holds...))
 	if err != nil {
 		return err
 	}
@@ -176,20 +156,19 @@ func (c Claim) put(ctx context.Context, b bucket.Bucket, holds []Hold, marks ...
 }
 
 // Holds reads the holds of the claim. It returns bucket.ErrNotFound if the claim was replaced meanwhile.
-func (c Claim) Holds(ctx context.Context, b bucket.Bucket) (holds []Hold, err error) {
+func (c Claim) Holds(ctx context.Context, b bucket.Bucket) ([]Hold, error) {
 	entries, err := c.read(ctx, b)
-	for _, e := range entries {
-		if e.Point != "" { // the clock of either the restore or the bucket may be slow
-			e.Renewed = max(e.Renewed, c.Modified.UnixMilli())
-		}
-		if !e.Stopped {
-			holds = append(holds, e.Hold)
+	for i, h := range entries {
+		if h.Point != "" { // the clock of either the restore or the bucket may be slow
+			entries[i].Renewed = max(h.Renewed, c.Modified.UnixMilli())
 		}
 	}
-	return holds, err
+	return slices.DeleteFunc(entries, isStopped), err
 }
 
-// HasStopped reports whether a history has claims, and all of them have the mark of PutStopped.
+func isStopped(h Hold) bool { return h.Stopped }
+
+// HasStopped reports whether a history has claims, and all of them have the mark of a stop.
 func HasStopped(ctx context.Context, b bucket.Bucket, history ID) (stopped bool, err error) {
 	claims, err := listClaims(ctx, b, true)
 	for _, c := range claims {
@@ -200,7 +179,7 @@ func HasStopped(ctx context.Context, b bucket.Bucket, history ID) (stopped bool,
 		if err != nil && !errors.Is(err, bucket.ErrNotFound) && !errors.Is(err, object.ErrDamaged) {
 			return false, err
 		}
-		stopped = slices.ContainsFunc(entries, func(e claimEntry) bool { return e.Stopped })
+		stopped = slices.ContainsFunc(entries, isStopped)
 		if !stopped {
 			break
 		}
@@ -208,7 +187,7 @@ func HasStopped(ctx context.Context, b bucket.Bucket, history ID) (stopped bool,
 	return stopped, err
 }
 
-func (c Claim) read(ctx context.Context, b bucket.Bucket) (entries []claimEntry, err error) {
+func (c Claim) read(ctx context.Context, b bucket.Bucket) (entries []Hold, err error) {
 	content := make([]byte, 4096)
 	n, size, err := b.Get(ctx, c.Name(), 0, content)
 	if err == nil && size > int64(n) && size <= holdsBytesMax {

@@ -40,7 +40,7 @@ func TestForget_ClaimIsReplacedDuringAListing(t *testing.T) {
 		segment := Name{History: original.History, Next: 10, Random: 1}.String() + ".log"
 		check(original.Put(ctx, b, nil))
 		check(b.Put(ctx, segment, strings.NewReader("only copy"), 9))
-		check(Adopt(ctx, b, trial, []Hold{HoldAll(original.History)}))
+		check(Adopt(ctx, b, trial, []Hold{{History: original.History, All: true}}))
 		listings, fsys.listed = 0, func() {
 			if listings++; listings == at {
 				next := original

@@ -104,6 +104,18 @@ func (t *Table) Entries(k Key, offset int64, count int) (list []Entry, err error
 	return list, err
 }
 
+// All returns the segments of all partitions that are not retired, in order.
+func (t *Table) All() (list []Entry, err error) {
+	err = t.view(func(s *state) {
+		for _, k := range s.keys() {
+			for _, stored := range s.of(k).segments {
+				list = append(list, stored.entry(k))
+			}
+		}
+	})
+	return list, err
+}
+
 // Segments returns all segments of a partition, in order.
 func (t *Table) Segments(k Key) (list []Segment, err error) {
 	err = t.view(func(s *state) {

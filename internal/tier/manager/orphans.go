@@ -156,8 +156,7 @@ func (j *judge) compareWith(ctx context.Context, n tier.Name, from int64, copies
 	if !j.unique[n] {
 		info := object.Info{Name: n.String(), Base: n.Base, Next: n.Next, Size: own.data}
 		// A difference is remembered, and a request can return wrong bytes of an intact object.
-		const tries = 3
-		for range tries {
+		for range object.ReadTries {
 			if contained, err := object.Contained(ctx, j.session.Bucket, info, from, copies); contained || err != nil {
 				return fateRetired, err
 			}

@@ -63,11 +63,7 @@ func (o *owner) session(ctx context.Context) (tier.Session, error) {
 
 // renewed does the same as session, but always checks the bucket and brings the claim up to date first.
 func (o *owner) renewed(ctx context.Context) (tier.Session, error) {
-	if err := o.mu.Lock(ctx); err != nil {
-		return tier.Session{}, err
-	}
-	defer o.mu.Unlock()
-	c, err := o.renewLocked(ctx, false)
+	c, err := o.update(ctx, false)
 	if c == nil {
 		return tier.Session{}, err
 	}
@@ -85,11 +81,7 @@ func (o *owner) sessionOf(c *tier.Claim) tier.Session {
 
 // stamp implements tier.Session.Stamp for a history.
 func (o *owner) stamp(ctx context.Context, history tier.ID) (tier.Claim, error) {
-	if err := o.mu.Lock(ctx); err != nil {
-		return tier.Claim{}, err
-	}
-	defer o.mu.Unlock()
-	c, err := o.renewLocked(ctx, true)
+	c, err := o.update(ctx, true)
 	_, unrecorded := errors.AsType[storeError](err)
 	switch {
 	case c != nil && c.History == history: // the task of the claim reports an old one that cannot be deleted
@@ -138,12 +130,16 @@ func ofHistory(claims []tier.Claim, history tier.ID) []tier.Claim {
 
 // renew is the task that claims the prefix, and then keeps the claim current.
 func (o *owner) renew(ctx context.Context, _ bool) error {
+	_, err := o.update(ctx, false)
+	return err
+}
+
+func (o *owner) update(ctx context.Context, stamp bool) (*tier.Claim, error) {
 	if err := o.mu.Lock(ctx); err != nil {
-		return err
+		return nil, err
 	}
 	defer o.mu.Unlock()
-	_, err := o.renewLocked(ctx, false)
-	return err
+	return o.renewLocked(ctx, stamp)
 }
 
 // renewLocked checks the bucket, and brings the claim up to date. With stamp the claim gets a new token.
@@ -260,7 +256,7 @@ func (m *Manager) MarkStopped(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return c.PutStopped(ctx, m.bucket, holds)
+	return c.Put(ctx, m.bucket, append(holds, tier.Hold{Stopped: true}))
 }
 
 // deleteOld deletes the claims that c replaces, and counts the other histories.

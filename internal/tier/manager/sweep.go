@@ -161,7 +161,7 @@ func (w *sweeper) compare(ctx context.Context, s tier.Session) error {
 func (w *sweeper) list(ctx context.Context, s tier.Session) ([]tier.Entry, listing, error) {
 	m := w.m
 	// The table comes first: all that it has now was uploaded before the listing begins.
-	entries, err := m.allEntries()
+	entries, err := m.o.Table.All()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -189,17 +189,6 @@ func (w *sweeper) list(ctx context.Context, s tier.Session) ([]tier.Entry, listi
 		}
 	}
 	return entries, listed, nil
-}
-
-// allEntries returns the segments of all partitions, in order.
-func (m *Manager) allEntries() (all []tier.Entry, err error) {
-	keys, err := m.o.Table.Keys()
-	for i := 0; i < len(keys) && err == nil; i++ {
-		var entries []tier.Entry
-		entries, err = m.o.Table.Entries(keys[i], -1, math.MaxInt)
-		all = append(all, entries...)
-	}
-	return all, err
 }
 
 // isLive reports whether the table has a segment, and has not retired it.

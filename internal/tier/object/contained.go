@@ -10,6 +10,9 @@ import (
 	"github.com/oncelog/oncelog/log/bucket"
 )
 
+// compareBytes is the most that one request reads, unless a batch is larger.
+const compareBytes = 8 << 20
+
 // Contained reports whether other segments have an intact copy of every batch with records that the data object
 // of a segment has from an offset on. The others are in order. It downloads all of them, and needs only the
 // names and sizes.
@@ -90,7 +93,7 @@ func (s *sequential) load(pos int64) error {
 			pos -= info.Size
 			continue
 		}
-		size := int(min(info.Size-pos, copyBytes))
+		size := int(min(info.Size-pos, compareBytes))
 		window := slices.Grow(s.window, size)[:size]
 		p := part{bucket: s.bucket, name: info.Name + DataSuffix, size: info.Size, pos: pos, base: info.Base, next: info.Next}
 		if err := p.get(s.ctx, window); err != nil {

@@ -46,16 +46,11 @@ func written(t testing.TB, value string) (*membucket.Bucket, Info) {
 	return b, info
 }
 
-type file []byte
-
-func (f file) WriteAt(b []byte, pos int64) (int, error) { return copy(f[pos:], b), nil }
-
 func TestWrite_ReadsBack(t *testing.T) {
 	b, info := written(t, "v")
 	s, batches := sample(t, "v")
 	stored, _ := b.Content("s.log")
-	copied := make(file, len(batches))
-	if err := Copy(t.Context(), b, info, copied); err != nil || !bytes.Equal(copied, batches) || !bytes.Equal(stored, batches) {
+	if err := Verify(t.Context(), b, info, true); err != nil || !bytes.Equal(stored, batches) {
 		t.Errorf("the batches differ: %v", err)
 	}
 	x, err := ReadIndex(t.Context(), b, info)

@@ -2,7 +2,7 @@ package object
 
 import (
 	"context"
-	"io"
+	"errors"
 	"sync"
 	"sync/atomic"
 
@@ -14,13 +14,7 @@ import (
 // Span is the blocks [From, To) of a segment, which one request reads.
 type Span struct{ From, To int }
 
-// Copy makes so many concurrent requests of so many bytes, unless a batch is larger.
-const (
-	copyRequests = 8
-	copyBytes    = 8 << 20
-)
-
-// Verify makes fewer and smaller ones, because a running store verifies several segments at a time.
+// Verify makes few and small requests, because a running store verifies several segments at a time.
 const (
 	verifyRequests = 4
 	verifyBytes    = 2 << 20
@@ -71,58 +65,62 @@ func Verify(ctx context.Context, b bucket.Bucket, info Info, whole bool) error {
 	if err != nil {
 		return err
 	}
-	return x.copySpan(ctx, b, Span{len(x.Blocks) - 1, len(x.Blocks)}, discard{})
+	return x.verify(ctx, b, Span{len(x.Blocks) - 1, len(x.Blocks)})
 }
 
 // VerifyWithin is Verify for a whole segment with so many bytes of memory, or with one block if that is larger.
 func VerifyWithin(ctx context.Context, b bucket.Bucket, info Info, memory int64) error {
-	return copyIn(ctx, b, info, discard{}, int(max(memory/verifyBytes, 1)), min(memory, verifyBytes))
-}
-
-type discard struct{}
-
-func (discard) WriteAt(b []byte, _ int64) (int, error) { return len(b), nil }
-
-// Copy writes the verified batches of a segment to w, in any order and from several goroutines.
-//
-// Errors: ErrDamaged, those of the bucket and of w.
-func Copy(ctx context.Context, b bucket.Bucket, info Info, w io.WriterAt) error {
-	return copyIn(ctx, b, info, w, copyRequests, copyBytes)
-}
-
-// copyIn is Copy with so many concurrent requests of so many bytes.
-func copyIn(ctx context.Context, b bucket.Bucket, info Info, w io.WriterAt, requests int, bytes int64) error {
 	x, err := ReadIndex(ctx, b, info)
 	if err != nil {
 		return err
 	}
 	var spans []Span
 	for block := 0; block < len(x.Blocks); block = spans[len(spans)-1].To {
-		spans = append(spans, x.SpanAt(block, bytes))
+		spans = append(spans, x.SpanAt(block, min(memory, verifyBytes)))
 	}
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
-	var taken atomic.Int64
-	var workers sync.WaitGroup
-	for range min(requests, len(spans)) {
-		workers.Go(func() { // ends with the spans, or with ctx
-			for i := taken.Add(1); i <= int64(len(spans)) && ctx.Err() == nil; i = taken.Add(1) {
-				if err := x.copySpan(ctx, b, spans[i-1], w); err != nil {
-					fail(err)
-				}
-			}
-		})
-	}
-	workers.Wait()
-	return context.Cause(ctx)
+	return InParallel(ctx, len(spans), int(max(memory/verifyBytes, 1)), func(ctx context.Context, _, i int) error {
+		return x.verify(ctx, b, spans[i])
+	})
 }
 
-func (x *Index) copySpan(ctx context.Context, b bucket.Bucket, s Span, w io.WriterAt) error {
+func (x *Index) verify(ctx context.Context, b bucket.Bucket, s Span) error {
 	buffer := bufpool.Get(int(x.Bytes(s)))
 	defer bufpool.Put(buffer)
-	if err := x.Read(ctx, b, s, buffer.B); err != nil {
-		return err
+	return x.Read(ctx, b, s, buffer.B)
+}
+
+// ReadTries is how often bytes are read before they count as damaged, because a request can return wrong bytes of an
+// object that is intact.
+const ReadTries = 3
+
+// Reread calls read until it does not return the error damage, but at most ReadTries times.
+func Reread(damage error, read func() error) (err error) {
+	for range ReadTries {
+		if err = read(); !errors.Is(err, damage) {
+			break
+		}
 	}
-	_, err := w.WriteAt(buffer.B, x.Blocks[s.From].Pos)
 	return err
+}
+
+// InParallel calls do for 0 to n-1 on at most limit workers, and passes it the number of its
+// worker. The first error ends the others. With one worker it runs on the calling goroutine.
+func InParallel(ctx context.Context, n, limit int, do func(ctx context.Context, worker, i int) error) error {
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	var next atomic.Int64
+	work := func(worker int) {
+		for i := int(next.Add(1) - 1); i < n && ctx.Err() == nil; i = int(next.Add(1) - 1) {
+			if err := do(ctx, worker, i); err != nil {
+				fail(err)
+			}
+		}
+	}
+	var group sync.WaitGroup
+	for worker := 1; worker < min(n, limit); worker++ {
+		group.Go(func() { work(worker) }) // ends when nothing is left
+	}
+	work(0)
+	group.Wait()
+	return context.Cause(ctx)
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/tier"
+	"github.com/oncelog/oncelog/internal/tier/object"
 	"github.com/oncelog/oncelog/log/bucket"
 )
 
@@ -210,7 +211,7 @@ func Describe(ctx context.Context, b bucket.Bucket, stores []Store) (infos []Inf
 			infos, order[n] = append(infos, Info{Name: n}), latest
 		}
 	}
-	err = inParallel(ctx, len(infos), readersDefault, func(ctx context.Context, _, i int) error {
+	err = object.InParallel(ctx, len(infos), readersDefault, func(ctx context.Context, _, i int) error {
 		p, err := load(ctx, b, infos[i].Name)
 		if err == nil {
 			infos[i] = describe(infos[i].Name, p)

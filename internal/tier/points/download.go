@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/tier"
+	"github.com/oncelog/oncelog/internal/tier/object"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/bucket"
@@ -62,7 +63,7 @@ func (d *download) run(ctx context.Context, b bucket.Bucket, history tier.ID, p 
 	}
 	d.advance(0)
 	packReaders := make([]packReader, workers)
-	return inParallel(ctx, len(d.packs)+len(d.empty), workers, func(ctx context.Context, worker, i int) error {
+	return object.InParallel(ctx, len(d.packs)+len(d.empty), workers, func(ctx context.Context, worker, i int) error {
 		if i >= len(d.packs) {
 			return vfs.WriteTemp(d.fs, d.empty[i-len(d.packs)], nil)
 		}

@@ -254,7 +254,7 @@ func (c *candidate) histories() []tier.ID {
 
 // compare looks for the segments of a point's table in the listing.
 func (v *inventory) compare(ctx context.Context, c *candidate, t *tier.Table) error {
-	live, _, err := entriesOf(t)
+	live, err := t.All()
 	if err != nil {
 		return err
 	}

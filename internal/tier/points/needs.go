@@ -57,7 +57,11 @@ func (w *Writer) segmentsOf(ctx context.Context, s tier.Session, n Name) (map[ti
 	}
 	has := map[tier.Name]bool{}
 	err = withTable(ctx, s.Bucket, n.History, p, func(t *tier.Table) error {
-		live, retired, err := entriesOf(t)
+		live, err := t.All()
+		if err != nil {
+			return err
+		}
+		retired, err := t.Retired(math.MaxInt64)
 		for _, e := range slices.Concat(live, retired) {
 			has[e.Name] = true
 		}

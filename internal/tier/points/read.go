@@ -5,18 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
-	"sync/atomic"
 
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/oncelog/oncelog/internal/tier"
+	"github.com/oncelog/oncelog/internal/tier/object"
 	"github.com/oncelog/oncelog/log/bucket"
 )
-
-// readTries is how often bytes are read before they count as damaged, because a read can return
-// wrong bytes of an object that is intact.
-const readTries = 3
 
 // firstReadBytes is the size of the first read of a description, which most fit into.
 const firstReadBytes = 256 << 10
@@ -24,15 +19,13 @@ const firstReadBytes = 256 << 10
 // load reads the description of a point. Errors: ErrDamaged, ErrNoPoint, wal.ErrNewerFormat, those
 // of the bucket.
 func load(ctx context.Context, b bucket.Bucket, n Name) (p *point, err error) {
-	for range readTries {
-		var object []byte
-		if object, err = getWhole(ctx, b, n.object()); err == nil {
-			p, err = decode(n.object(), object)
+	err = object.Reread(ErrDamaged, func() error {
+		content, err := getWhole(ctx, b, n.object())
+		if err == nil {
+			p, err = decode(n.object(), content)
 		}
-		if !errors.Is(err, ErrDamaged) {
-			break
-		}
-	}
+		return err
+	})
 	if errors.Is(err, bucket.ErrNotFound) {
 		return nil, fmt.Errorf("%w %s: it has just expired", ErrNoPoint, n.ID())
 	}
@@ -77,7 +70,7 @@ func (r *packReader) read(ctx context.Context, packSize int64, extents []extent)
 			return err
 		}
 	}
-	for range readTries {
+	for range object.ReadTries {
 		if err := r.get(ctx, name, packSize, from, to); err != nil {
 			return err
 		}
@@ -105,28 +98,6 @@ func (r *packReader) get(ctx context.Context, name string, want, from, to int64)
 
 // bytes returns an extent of the last read.
 func (r *packReader) bytes(e extent) []byte { return r.buffer[e.Pos-r.from:][:e.Size] }
-
-// inParallel calls do for 0 to n-1 on at most limit workers, and passes it the number of its
-// worker. The first error ends the others. With one worker it runs on the calling goroutine.
-func inParallel(ctx context.Context, n, limit int, do func(ctx context.Context, worker, i int) error) error {
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
-	var next atomic.Int64
-	work := func(worker int) {
-		for i := int(next.Add(1) - 1); i < n && ctx.Err() == nil; i = int(next.Add(1) - 1) {
-			if err := do(ctx, worker, i); err != nil {
-				fail(err)
-			}
-		}
-	}
-	var group sync.WaitGroup
-	for worker := 1; worker < min(n, limit); worker++ {
-		group.Go(func() { work(worker) }) // ends when nothing is left
-	}
-	work(0)
-	group.Wait()
-	return context.Cause(ctx)
-}
 
 // readersDefault is the number of concurrent reads of a restore or a check. Each has a buffer of
 // the size of a pack.

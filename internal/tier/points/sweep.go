@@ -128,7 +128,8 @@ func (w *sweeper) sweep(ctx context.Context, s tier.Session, m *memory, names []
 	return unread
 }
 
-// withoutLastCopies returns those points that are not the last copy of any records.
+// withoutLastCopies returns those points that have no records of segments which the bucket has lost. Later points have
+// only the names of these segments.
 func withoutLastCopies(ctx context.Context, s tier.Session, names []Name) (others []Name, err error) {
 	if len(names) == 0 {
 		return nil, nil
@@ -137,29 +138,19 @@ func withoutLastCopies(ctx context.Context, s tier.Session, names []Name) (other
 	if err != nil {
 		return nil, err
 	}
+	if len(missing) == 0 {
+		return names, nil
+	}
 	for _, n := range names {
-		lastCopy, err := isLastCopy(ctx, s, n, missing)
-		if err != nil {
+		switch p, err := load(ctx, s.Bucket, n); {
+		case unreadable(err): // the next attempt may read it
+		case err != nil:
 			return nil, err
-		}
-		if !lastCopy {
+		case !p.hasRecordsOf(missing):
 			others = append(others, n)
 		}
 	}
 	return others, nil
-}
-
-// isLastCopy reports whether a point may have records of segments that the bucket has lost. Its successors have only
-// the names of these segments.
-func isLastCopy(ctx context.Context, s tier.Session, n Name, missing []tier.Entry) (bool, error) {
-	if len(missing) == 0 {
-		return false, nil
-	}
-	p, err := load(ctx, s.Bucket, n)
-	if unreadable(err) { // the next attempt may read it
-		return true, nil
-	}
-	return err == nil && p.hasRecordsOf(missing), err
 }
 
 // hasRecordsOf reports whether the packs of a point have some records of tiered segments.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"path/filepath"
 
 	"github.com/oncelog/oncelog/internal/tier"
@@ -36,21 +35,4 @@ func withTable(ctx context.Context, b bucket.Bucket, history tier.ID, p *point, 
 	err = use(tier.NewTable(func() (*log.Log, error) { return l, nil }))
 	_, closed := l.Close(context.WithoutCancel(ctx))
 	return errors.Join(err, closed)
-}
-
-// entriesOf returns all segments of a table. The live ones are in the order of their partitions and offsets.
-func entriesOf(t *tier.Table) (live, retired []tier.Entry, err error) {
-	keys, err := t.Keys()
-	if err != nil {
-		return nil, nil, err
-	}
-	for _, k := range keys {
-		entries, err := t.Entries(k, -1, math.MaxInt)
-		if err != nil {
-			return nil, nil, err
-		}
-		live = append(live, entries...)
-	}
-	retired, err = t.Retired(math.MaxInt64)
-	return live, retired, err
 }

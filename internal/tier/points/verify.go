@@ -72,7 +72,7 @@ func (v *Verifier) Store(ctx context.Context, s Store) error {
 		v.Points++
 	}
 	names, packReaders := slices.Sorted(maps.Keys(extents)), make([]packReader, readersDefault)
-	err := inParallel(ctx, len(names), readersDefault, func(ctx context.Context, worker, i int) error {
+	err := object.InParallel(ctx, len(names), readersDefault, func(ctx context.Context, worker, i int) error {
 		r, name := &packReaders[worker], names[i]
 		r.bucket, r.history = v.Bucket, s.History
 		err := r.read(ctx, sizes[name], slices.Collect(maps.Keys(extents[name])))
@@ -152,13 +152,9 @@ func (v *Verifier) Tiered(ctx context.Context, table *tier.Table, partitions []S
 				Err: fmt.Errorf("no segment has the offsets from %d to %d, neither here nor in the bucket", covered, p.LocalStart-1)})
 		}
 	}
-	return inParallel(ctx, len(jobs), readersDefault, func(ctx context.Context, _, i int) (err error) {
+	return object.InParallel(ctx, len(jobs), readersDefault, func(ctx context.Context, _, i int) error {
 		j := jobs[i]
-		for range readTries {
-			if err = object.Verify(ctx, v.Bucket, j.Info, true); !errors.Is(err, object.ErrDamaged) {
-				break
-			}
-		}
+		err := object.Reread(object.ErrDamaged, func() error { return object.Verify(ctx, v.Bucket, j.Info, true) })
 		if v.count(&v.Segments, j.Size); errors.Is(err, object.ErrDamaged) {
 			v.report(Damage{Partition: j.Partition, Offset: j.Base, Object: j.Name, Err: err})
 			return nil

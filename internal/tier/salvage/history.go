@@ -219,13 +219,11 @@ const readBytes = 8 << 20
 
 // intact calls read until it finds no damage, since a request can return wrong bytes of an intact object.
 func intact(read func() error) (ok bool, err error) {
-	const tries = 3
-	for range tries {
-		if err = read(); !errors.Is(err, object.ErrDamaged) {
-			return err == nil, err
-		}
+	err = object.Reread(object.ErrDamaged, read)
+	if errors.Is(err, object.ErrDamaged) {
+		return false, nil
 	}
-	return false, nil
+	return err == nil, err
 }
 
 // index returns the index of a segment, or nil if it is damaged.
