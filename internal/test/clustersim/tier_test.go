@@ -3,6 +3,7 @@ package clustersim
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/test/rig"
+	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/bucket"
@@ -123,6 +125,8 @@ func (m *model) loseAllDisks() {
 	w.sleep(5 * time.Second) // until late messages have arrived
 	w.machines = nil
 	clear(w.ledger.leaders)
+	// The token of a point is recorded after its cut, so the new cluster uses that offset again.
+	maps.DeleteFunc(w.ledger.records, func(at place, _ fact) bool { return at.TopicPartition == tier.StatePartition })
 	w.build(3)
 	w.machines[0].files = w.restore(oncelog.RestoreOptions{Store: store})
 	w.startAll()
