@@ -315,6 +315,9 @@ func TestLimits_ShareGroups(t *testing.T) {
 	if n < 2 || n > 5 {
 		t.Errorf("%d groups with 10 partitions of more than 1 kB fit into 50 kB", n)
 	}
+	if used := b.Metrics().LimitUse["groups"]; used < 1 {
+		t.Errorf("share groups are refused, and the metric shows that %.2f of their limit is used", used)
+	}
 	b.restart(t.Context())
 	b.want(errorcode.PolicyViolation, "a new group after a restart", join(n))
 	b.want(errorcode.PolicyViolation, "the offsets of a new group", &kmsg.AlterShareGroupOffsetsRequest{GroupID: "new",

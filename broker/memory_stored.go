@@ -139,6 +139,19 @@ func (r *role) level(kind refusal.Limit) level {
 	return l
 }
 
+// highestLevel returns the level of a kind that is closest to its first refusal. Share groups have one of their own.
+func (r *role) highestLevel(kind refusal.Limit) level {
+	l := r.level(kind)
+	if kind != refusal.Groups {
+		return l
+	}
+	shares := level{used: r.queues.shares.MemoryBytes(), fullAt: r.groupLimit().Shares}
+	if shares.fullAt > 0 && shares.ratio() > l.ratio() {
+		return shares
+	}
+	return l
+}
+
 // groupLimit returns the limit for the coordinator of groups.
 func (r *role) groupLimit() groups.Limit {
 	limits := r.limits()
@@ -182,7 +195,7 @@ func (r *role) watchLevels() {
 		}
 		r.refreshLimits()
 		for kind := refusal.Producers; kind <= refusal.Connections; kind++ {
-			r.warnAbout(kind, r.level(kind))
+			r.warnAbout(kind, r.highestLevel(kind))
 		}
 	}
 }
@@ -217,7 +230,7 @@ func (r *role) lacks(kind refusal.Limit, added int) bool {
 func (r *role) limitUse() map[string]float64 {
 	all := map[string]float64{}
 	for kind := refusal.Producers; kind <= refusal.Connections; kind++ {
-		if l := r.level(kind); l.fullAt > 0 {
+		if l := r.highestLevel(kind); l.fullAt > 0 {
 			all[kind.String()] = l.ratio()
 		}
 	}
