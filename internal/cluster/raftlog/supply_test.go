@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 
+	pb "go.etcd.io/raft/v3/raftpb"
+
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -219,6 +221,23 @@ func TestSupply_FullDisk(t *testing.T) {
 	must(t, l.Load(origin))
 	if _, last := l.Bounds(); last != want {
 		t.Errorf("the log ends at %v after Load, want %v", last, want)
+	}
+}
+
+// The store on the same disk needs a few blocks to record a deletion, so entries never take the last ones.
+func TestSupply_LeavesSpaceForTheStore(t *testing.T) {
+	for blocks := range int64(10) {
+		mem := vfs.NewMem()
+		l := begin(t, mem)
+		mem.SetCapacity(mem.Used() + 2*fileBytes + blocks*blockBytes)
+		var err error
+		for err == nil {
+			_, last := l.Bounds()
+			err = l.Append([]*pb.Entry{entry(last.Index+1, 3, 70)}, nil, Progress{last.Index, last.Index})
+		}
+		if free, _ := mem.Space(dir); !errors.Is(err, ErrNoRoom) || free == 0 {
+			t.Errorf("the appends end with %v and %d free bytes, want ErrNoRoom before the disk is full", err, free)
+		}
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -137,5 +138,33 @@ func TestSurvivor_StartAheadOfSource(t *testing.T) {
 		wantError(n.restart().copyFrom(lagging), ErrBehind)
 		check(n.copyFrom(lagging.catchUp()))
 		wantEqual(n.store(), h.store)
+	})
+}
+
+// Small committed batches fit into the last blocks of a follower's disk, and its checkpoints release the reserve. The
+// follower must still be able to record the copy that deletes their topic.
+func TestFullFollower_KeepsSpaceForTheDeletion(t *testing.T) {
+	run(t, 2, func(c *cluster) {
+		s, _ := c.nodes[0].lead()
+		large := partition("large", 0)
+		check(s.CreateTopic(ctx, large.Topic, oncelog.TopicConfig{SegmentBytes: 1 << 30}))
+		c.fill(s, large, 1)
+		n := c.nodes[1].catchUp()
+		n.mem.SetCapacity(n.mem.Used() + 64<<10)
+		c.fill(s, large, 600)
+		for range 4 {
+			err := attempt(func() {
+				for {
+					n.applyTo(n.Applied() + 1)
+					must(n.Checkpoint(ctx))
+				}
+			})
+			want(vfs.IsFull(err), "the follower stops with %v, want a full disk", err)
+			_ = n.Close(ctx) // Whether the stop is clean does not matter.
+			n.open()
+		}
+		check(s.DeleteTopic(ctx, large.Topic))
+		check(n.copyFrom(c.nodes[0]))
+		wantEqual(n.store(), s)
 	})
 }

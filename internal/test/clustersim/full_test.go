@@ -42,38 +42,6 @@ func fillFollower(w *world, free int64) {
 	m.check()
 }
 
-// Small committed records fit into the last blocks of a follower's disk, also after each restart. It must still be able
-// to record the copy that deletes their topic.
-func TestFullFollower_KeepsSpaceForTheDeletion(t *testing.T) {
-	play(t, func(w *world) {
-		m, p := running3(w)
-		large := oncelog.TopicPartition{Topic: "large"}
-		m.create(large.Topic, oncelog.TopicConfig{Partitions: 1})
-		for range 20 {
-			p.write(large, "", 300<<10)
-		}
-		w.sleep(time.Minute)
-		full := w.followers()[0].machine
-		full.files.SetCapacity(full.files.Used() + 256<<10)
-		for range 3 {
-			for range 400 {
-				p.write(large, "", 2<<10)
-			}
-			w.sleep(8 * time.Second)
-			full.process.stop()
-			w.startAll()
-		}
-		w.sleep(30 * time.Second)
-		if w.isInSync() {
-			w.fail("the disk is not full")
-		}
-		w.do("delete", func(s *oncelog.Store) error { return s.DeleteTopic(ctx, large.Topic) })
-		delete(m.topics, large.Topic)
-		w.awaitSync()
-		m.check()
-	})
-}
-
 func TestFullLeader_HandsOverToANodeWithSpace(t *testing.T) {
 	play(t, func(w *world) {
 		m, p := running3(w)
