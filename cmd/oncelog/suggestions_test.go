@@ -173,6 +173,9 @@ func (s suggestion) check() error {
 		return err
 	}
 	args := cmd.Flags().Args()
+	if cmd.Name() == "restore" && len(args) > 0 && args[0] == unknownWord { // The program fills in the user's bucket.
+		args[0] = "file:///bucket"
+	}
 	switch {
 	case cmd == root && s.mayBeProse:
 		return nil
