@@ -8,11 +8,8 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// The reasons for which Points.Write and Points.Expire make a store leave its history.
-var (
-	ErrBehind = errors.New("the store is behind its bucket")
-	ErrKept   = errors.New("an earlier release has kept a restore point")
-)
+// ErrBehind from Points.Write or Points.Expire makes a store leave its history.
+var ErrBehind = errors.New("the store is behind its bucket")
 
 // Points writes the restore points of a store. Package manager calls it, and only on the leader.
 type Points interface {
@@ -24,7 +21,7 @@ type Points interface {
 	// call, the points start anew. Only one call of Write or Expire runs at a time.
 	Write(ctx context.Context, s Session) error
 	// Expire deletes the points that are no longer kept, and their packs. It keeps the newest point, those
-	// that a restore holds, and those with records of segments that are missing from the bucket.
+	// that a restore holds, and those that may have the last copy of some records.
 	Expire(ctx context.Context, s Session) error
 	// Needs returns a function that reports whether a point of the history that exists, or is being
 	// written, may need a retired segment. It may run at the same time as Write and Expire.

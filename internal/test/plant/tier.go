@@ -22,7 +22,7 @@ const (
 	MissingUnlisted Bug = "restore point expires before its segment is found missing"
 	// ReceiptMistaken: the receipt of a restore point that was not published counts for the next one.
 	ReceiptMistaken Bug = "receipt of an unpublished restore point trusted"
-	// KeptExpires: a restore point that release 0.6.0 has kept expires after the upgrade.
+	// KeptExpires: a restore point that the store or release 0.6.0 has kept expires.
 	KeptExpires Bug = "kept restore point expires after an upgrade"
 	// ShortLogUnnoticed: a restore point without a token expires although a log ended before it.
 	ShortLogUnnoticed Bug = "restore point without a token expires after a disk snapshot"

@@ -69,7 +69,7 @@ func stories() (all []story) {
 	}
 	return slices.DeleteFunc(all, func(s story) bool {
 		removes := s.cover == compaction || s.cover == trim
-		leavesNoTrace := s.loss == segmentLost || (s.loss == oldRepair && s.point != withReceipt)
+		leavesNoTrace := s.loss == segmentLost || (s.loss == oldRepair && s.point == withToken)
 		cannotRead := s.trouble == unfound || s.trouble == unreadable
 		switch {
 		case s.isKept():
@@ -78,14 +78,17 @@ func stories() (all []story) {
 			return true
 		case s.point == withoutToken && s.loss == none:
 			return cannotRead // the store is in doubt, and keeps the point
-		case s.point == withoutToken && s.loss == setBack:
-			return removes && s.restart // nothing shows this loss, as the manual says
 		}
 		return leavesNoTrace && (removes || cannotRead)
 	})
 }
 
 func (s story) isKept() bool { return s.point == keptByPoint || s.point == keptByDisk }
+
+// isInDoubt reports whether a store that has lost nothing may look like one that was set back.
+func (s story) isInDoubt() bool {
+	return s.point == withoutToken && (s.cover == compaction || s.cover == trim)
+}
 
 // TestStories runs each story on a small store. The histories run some of them on theirs.
 func TestStories(t *testing.T) {
@@ -112,7 +115,7 @@ func (s story) run(e *emergency) {
 	switch {
 	case s.cover == compaction:
 		tp = latest
-	case s.cover == trim, s.loss == segmentLost, s.loss == oldRepair && s.point == withToken:
+	case s.cover == trim, s.loss == segmentLost:
 		tp = plain
 	}
 	e.start(e.history.bucket)
@@ -129,8 +132,7 @@ func (s story) run(e *emergency) {
 	} else {
 		bases = []int64{e.addSegment(tp), e.addSegment(tp), e.addSegment(tp)}
 	}
-	isExposed := s.point == withoutToken && s.restart // see stories
-	if tp == latest && (s.loss == none || (s.loss == setBack && !isExposed)) && e.chance(0.5) {
+	if tp == latest && (s.loss == none || s.loss == setBack) && e.chance(0.5) {
 		e.compact()
 	}
 	point := e.writePoint(s.point, earlier, snapshot)
@@ -166,7 +168,7 @@ func (s story) run(e *emergency) {
 		e.fail("the point %s had the last copy of records, and has expired", point)
 	case s.loss != none:
 		e.restore(point, []model{later}).abandonAndForget()
-	case !s.isKept() && (stays || e.id() != id):
+	case e.id() != id, stays && !s.isKept() && !s.isInDoubt():
 		e.fail("nothing was lost. The point stays: %v; the id %v has become %v", stays, id, e.id())
 	}
 	e.abandon()

@@ -55,7 +55,7 @@ func (m *Manager) withPoints(ctx context.Context, do func(tier.Points, tier.Sess
 		return err
 	}
 	err = do(*points, s)
-	if !errors.Is(err, tier.ErrBehind) && !errors.Is(err, tier.ErrKept) {
+	if !errors.Is(err, tier.ErrBehind) {
 		return err
 	}
 	if err := m.owner.leave(ctx, s.History, err); err != nil {

@@ -2,6 +2,7 @@ package points
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -26,53 +27,51 @@ import (
 // Two things leave no such trace: files that vanish from a disk or are cut by recovery, and a snapshot from just before
 // a point without a token. So a store also checks the newest point once, before it adds or deletes one. The check
 // ignores every offset that compaction or a deletion may have touched, and so an ordinary store always passes it.
+//
+// If these have removed the very end of a point without a token, nothing shows whether the disk ever had it. The store
+// has most likely lost nothing, so it stays in its history, and keeps only that point.
+
+// errDoubt reports that the store cannot show whether it has had all of a point.
+var errDoubt = errors.New("the store may have lost records of a restore point")
 
 // markOf returns the part of a token that is in the name of its point.
 func markOf(token tier.ID) uint32 { return uint32(token >> 32) }
 
-// check returns tier.ErrBehind or tier.ErrKept if the store must leave the history that has some points.
-func (w *Writer) check(ctx context.Context, names []Name) error {
+// check returns tier.ErrBehind if the store must leave its history.
+func (w *Writer) check(ctx context.Context) error {
 	newest, base := w.memory.newest, w.memory.base
 	owner, err := w.o.Table.Owner()
 	if err != nil {
 		return err
 	}
-	receipt := w.o.Receipt
-	if err := checkKept(names, receipt.Keeps); err != nil {
-		return err
+	vouches := func(n Name) bool {
+		return w.o.Receipt.Covers(n.History.String(), n.ID()) ||
+			slices.ContainsFunc(owner.Tokens, func(token tier.ID) bool { return markOf(token) == n.random })
 	}
-	isVouched := receipt.Covers(newest.History.String(), newest.ID()) ||
-		slices.ContainsFunc(owner.Tokens, func(token tier.ID) bool { return markOf(token) == newest.random })
+	w.sweeper.keep(w.o.Receipt.Keeps...)
+	isVouched := vouches(newest)
 	isRead := base != nil && base.Name == newest.object()
 	switch {
 	case !isVouched && !isRead:
 		return fmt.Errorf("%w: it has no record of a restore point that it cannot read", tier.ErrBehind)
 	case !isVouched && base.Receipt:
 		return fmt.Errorf("%w: %s shows that its disk was set back or repaired", tier.ErrBehind, datadir.ReceiptFile)
-	case base == nil:
+	case base == nil, !isVouched && w.o.Off: // the point stays anyway, and may be from long before an unrecorded deletion
 		return nil
-	case !isVouched && w.o.Off: // the point stays anyway, and may be from long before an unrecorded deletion
-		return checkKept(names, base.Keeps)
 	}
-	if err := w.compare(ctx, base, isVouched); err != nil {
-		return err
+	w.sweeper.keep(base.Keeps...)
+	n, _ := parseName(newest.History, base.Name) // the point was loaded by that name
+	err = w.compare(ctx, base, isVouched, !vouches(n))
+	if errors.Is(err, errDoubt) {
+		w.sweeper.keep(base.Name)
+		return nil
 	}
-	return checkKept(names, base.Keeps)
-}
-
-// checkKept returns tier.ErrKept if one of the points is among the objects that release 0.6.0 has kept.
-func checkKept(names []Name, keeps []string) error {
-	for _, object := range keeps {
-		if i := slices.IndexFunc(names, func(n Name) bool { return n.object() == object }); i >= 0 {
-			return fmt.Errorf("%w: %s may have records that the store has lost", tier.ErrKept, names[i].ID())
-		}
-	}
-	return nil
+	return err
 }
 
 // compare returns tier.ErrBehind if the store lacks a partition or some files of a point. isVouched is set if the
-// store has a record of the point.
-func (w *Writer) compare(ctx context.Context, p *point, isVouched bool) error {
+// store has a record of the point or of a later one. With mayDoubt it can also return errDoubt.
+func (w *Writer) compare(ctx context.Context, p *point, isVouched, mayDoubt bool) (doubt error) {
 	c, err := w.o.Cut(ctx)
 	if err != nil {
 		return err
@@ -89,16 +88,21 @@ func (w *Writer) compare(ctx context.Context, p *point, isVouched bool) error {
 	for _, part := range p.Partitions {
 		key := p.keyOf(part)
 		local := present[key]
-		if local == nil && deleted[key.Topic] == 0 {
-			return fmt.Errorf("%w: it lacks %s, and has recorded no deletion", tier.ErrBehind, part.name())
-		}
-		if local == nil {
+		switch {
+		case local == nil && deleted[key.Topic] != 0:
 			continue
+		case local == nil && mayDoubt: // release 0.5.0 records no deletion of a topic that is not tiered
+			doubt = errDoubt
+			continue
+		case local == nil:
+			return fmt.Errorf("%w: it lacks %s, and has recorded no deletion", tier.ErrBehind, part.name())
 		}
 		lost, err := w.lacks(local, part, isVouched)
 		switch {
 		case err != nil:
 			return err
+		case !lost && mayDoubt && !p.manifest.IsMember() && endOf(local, part) == endGone: // most handovers leave such a point
+			doubt = errDoubt
 		case !lost:
 		case local.Log.Failed() != nil: // a repair may still bring the records back
 			return fmt.Errorf("%s: %w", part.name(), local.Log.Failed())
@@ -108,7 +112,7 @@ func (w *Writer) compare(ctx context.Context, p *point, isVouched bool) error {
 			return fmt.Errorf("%w: %s has lost records before offset %d", tier.ErrBehind, part.name(), part.End)
 		}
 	}
-	return nil
+	return doubt
 }
 
 // lacks reports whether a log has lost its end, its start or a part of a segment since a point. Offsets that cannot be
@@ -119,12 +123,10 @@ func (w *Writer) lacks(local *catalog.CutPartition, part *partition, isVouched b
 	if !wasOpen {
 		end = l.Frontiers().LogEnd
 	}
-	if end < part.End || hasOtherEnd(local, part) {
+	if end < part.End || endOf(local, part) == endOther {
 		return true, nil
 	}
-	// The repairs of earlier releases record nothing but a new leader epoch.
-	mayBeRepaired := !isVouched && local.Epoch > part.Epoch
-	if (local.Files.Gapless() || mayBeRepaired) && hasShorterSegment(local, part) {
+	if hasShorterSegment(local, part) && (local.Files.Gapless() || mayBeRepaired(local, part, isVouched)) {
 		return true, nil
 	}
 	from, next := max(local.Start, part.Segments[0].Base), min(l.LocalStart(), part.End)
@@ -149,31 +151,72 @@ func hasShorterSegment(local *catalog.CutPartition, part *partition) bool {
 	})
 }
 
-// hasOtherEnd reports whether a log has another batch than a point at the point's last offset. Clients have then
-// written again to offsets that the log had lost.
-func hasOtherEnd(local *catalog.CutPartition, part *partition) bool {
+// mayBeRepaired reports whether a compacted log shows a repair by an earlier release. That leaves only a new leader
+// epoch, as a power loss can, and batches without records, as compaction can below the offset that it has reached.
+func mayBeRepaired(local *catalog.CutPartition, part *partition, isVouched bool) bool {
+	if local.Epoch <= part.Epoch {
+		return false
+	}
+	return !isVouched || hasEmptyBatch(local.Log, max(local.Start, local.Cleaned, local.Files.Rewritten()), part.End)
+}
+
+// hasEmptyBatch reports whether some of the offsets [from, next) are in a batch without records.
+func hasEmptyBatch(l *log.Log, from, next int64) (found bool) {
+	for before := int64(-1); before < from && from < next && !found; {
+		f, err := l.Read(from, log.ReadOptions{})
+		if err != nil {
+			return false
+		}
+		for b := range f.Batches() {
+			found = found || (b.BaseOffset() < next && b.RecordCount() == 0)
+		}
+		before, from = from, f.NextOffset()
+		f.Close()
+	}
+	return found
+}
+
+// ending is what a log has in the place of the last batch of a point.
+type ending int
+
+const (
+	endSame  ending = iota // or the point has no batch, or the log cannot be read
+	endOther               // clients have written again to offsets that the log had lost
+	endGone                // compaction or a deletion may have removed or changed the batch
+)
+
+func endOf(local *catalog.CutPartition, part *partition) ending {
 	var last run
 	for _, s := range part.Segments {
 		if len(s.Runs) > 0 {
 			last = s.Runs[len(s.Runs)-1]
 		}
 	}
+	if last.Next <= part.Start {
+		return endSame
+	}
+	if last.Next <= local.Start {
+		return endGone
+	}
 	unchanged := local.Start // erasure rewrites the batch with the log start
 	if !local.Files.Gapless() {
 		unchanged = max(unchanged, local.Cleaned, local.Files.Rewritten(), part.Cleaned, part.Rewritten)
 	}
-	if last.Next <= unchanged {
-		return false
-	}
 	f, err := local.Log.Read(last.Next-1, log.ReadOptions{BytesMax: -1})
 	if err != nil {
-		return false
+		return endSame
 	}
 	defer f.Close()
 	for b := range f.Batches() {
-		return b.BaseOffset() >= unchanged && xxhash.Sum64(b[:batch.HeaderSize]) != last.LastSum
+		if xxhash.Sum64(b[:batch.HeaderSize]) == last.LastSum {
+			return endSame
+		}
+		if min(b.BaseOffset(), last.Next-1) >= unchanged {
+			return endOther
+		}
+		break
 	}
-	return false
+	return endGone
 }
 
 // followsMax limits point.Follows.
@@ -191,7 +234,7 @@ func (w *Writer) predecessors(ctx context.Context, b bucket.Bucket) []string {
 		if err == nil && p == nil {
 			continue
 		}
-		if err != nil || w.compare(ctx, p, false) != nil {
+		if err != nil || w.compare(ctx, p, false, false) != nil {
 			return nil
 		}
 		return append([]string{p.Name}, p.Follows[:min(len(p.Follows), followsMax-1)]...)

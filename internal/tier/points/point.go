@@ -41,10 +41,10 @@ type point struct {
 	// Follows names the objects of the last points of earlier histories, whose topics and records the store had
 	// when this history began.
 	Follows []string `json:"follows,omitempty"`
-	// Only release 0.6.0 sets these. Keeps names the objects of earlier points of this history that must not expire, and
-	// Receipt is set if the store has written datadir.ReceiptFile for this point.
-	Keeps   []string `json:"keeps,omitempty"`
-	Receipt bool     `json:"receipt,omitempty"`
+	// Keeps names the objects of earlier points of this history that must not expire.
+	Keeps []string `json:"keeps,omitempty"`
+	// Receipt is set if release 0.6.0 has written datadir.ReceiptFile for this point.
+	Receipt bool `json:"receipt,omitempty"`
 	// Removed is the time of the oldest removal of records that unused parts of packs may still
 	// have, or 0.
 	Removed    int64            `json:"removed,omitempty"`

@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/clock"
 	"github.com/oncelog/oncelog/internal/tier"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // denseAge is how long every point is kept. Of the older ones, one is kept for each such period.
@@ -26,20 +27,58 @@ type sweeper struct {
 	last      time.Time       // of the last sweep that could list the objects
 	noted     map[Name]bool   // the points whose packs are in uses
 	uses      map[string]span // by pack
+	// kept has the objects of the points that never expire, and whether each was reported. Every later point names them.
+	kept   map[string]bool
+	report func(storage.Event)
 }
 
 // span has the sequences of the first and the last point that name a pack.
 type span struct{ first, last int64 }
 
-func newSweeper(retention time.Duration, ages *clock.Clock) *sweeper {
-	return &sweeper{retention: retention, ages: ages, noted: map[Name]bool{}, uses: map[string]span{}}
+func newSweeper(retention time.Duration, ages *clock.Clock, report func(storage.Event)) *sweeper {
+	return &sweeper{retention: retention, ages: ages, report: report,
+		noted: map[Name]bool{}, uses: map[string]span{}, kept: map[string]bool{}}
+}
+
+func (w *sweeper) keep(objects ...string) {
+	for _, object := range objects {
+		if _, isKept := w.kept[object]; !isKept {
+			w.kept[object] = false
+		}
+	}
+}
+
+// keptOf returns the objects of those points that are kept.
+func (w *sweeper) keptOf(names []Name) (objects []string) {
+	for _, n := range names {
+		if _, isKept := w.kept[n.object()]; isKept {
+			objects = append(objects, n.object())
+		}
+	}
+	return objects
+}
+
+// withoutKept returns those of some expired points that are not kept, and reports each of the others once.
+func (w *sweeper) withoutKept(s tier.Session, names []Name) []Name {
+	return slices.DeleteFunc(names, func(n Name) bool {
+		reported, isKept := w.kept[n.object()]
+		if isKept && !reported {
+			w.kept[n.object()] = true
+			w.report(storage.Event{Kind: storage.EventMaintenanceFailed, File: "delete the restore point " + n.ID(),
+				Err: fmt.Errorf("the store cannot show that it has lost nothing of that point of %s. "+
+					"If its disk was set back or repaired, restore the point into another directory to get the lost records. "+
+					"It stays until you delete the object %s from %v", n.Time.UTC().Format(time.RFC3339), n.object(), s.Bucket)})
+		}
+		return isKept
+	})
 }
 
 func (w *sweeper) interval() time.Duration { return min(denseAge, w.retention/2) }
 
-// note records the packs of a point.
+// note records the packs of a point, and the points that it keeps.
 func (w *sweeper) note(n Name, p *point) {
 	w.noted[n] = true
+	w.keep(p.Keeps...)
 	for name := range p.Packs {
 		s, found := w.uses[name]
 		if !found {
@@ -96,9 +135,6 @@ func (w *sweeper) sweep(ctx context.Context, s tier.Session, m *memory, names []
 		}
 		switch p, err := load(ctx, s.Bucket, n); {
 		case err == nil:
-			if err := checkKept(names, p.Keeps); err != nil {
-				return err
-			}
 			w.note(n, p)
 		case unreadable(err):
 			unread = cmp.Or(unread, fmt.Errorf("%w; no packs are deleted until it has expired, or you delete it", err))
@@ -116,7 +152,7 @@ func (w *sweeper) sweep(ctx context.Context, s tier.Session, m *memory, names []
 	}
 	var doomed []Name
 	if m.current || off && m.isWhole() { // otherwise the newest point may be damaged, and an older one is all that is left
-		doomed, err = withoutLastCopies(ctx, s, expired(names, w.ages, w.retention))
+		doomed, err = withoutLastCopies(ctx, s, w.withoutKept(s, expired(names, w.ages, w.retention)))
 		if err != nil {
 			return err
 		}

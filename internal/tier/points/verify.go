@@ -47,7 +47,7 @@ type Stored struct {
 
 // Store checks the points of a store, and the tiered segments of its newest point that can be read.
 func (v *Verifier) Store(ctx context.Context, s Store) error {
-	uses, extents, sizes := newSweeper(0, nil), map[string]map[extent]bool{}, map[string]int64{}
+	uses, extents, sizes := newSweeper(0, nil, nil), map[string]map[extent]bool{}, map[string]int64{}
 	var newest *point
 	for _, n := range s.Points {
 		p, err := load(ctx, v.Bucket, n)

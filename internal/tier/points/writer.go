@@ -16,6 +16,7 @@ import (
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Options configure a Writer.
@@ -29,6 +30,7 @@ type Options struct {
 	Ends map[tier.Key]int64
 	// Receipt is what release 0.6.0 has left in the directory.
 	Receipt datadir.Receipt
+	Report  func(storage.Event)
 	Now     func() time.Time
 	Ages    *clock.Clock // decides how old a point is
 	// Off is set if the store writes no points, so that Write is never called.
@@ -137,7 +139,7 @@ func (w *Writer) follow(ctx context.Context, s tier.Session) ([]Name, error) {
 	if err != nil || newest.Sequence <= w.reached(s.History).Sequence {
 		return names, err
 	}
-	if err := w.check(ctx, names); err != nil {
+	if err := w.check(ctx); err != nil {
 		return nil, err
 	}
 	w.last.Store(&newest)
@@ -148,7 +150,7 @@ func (w *Writer) follow(ctx context.Context, s tier.Session) ([]Name, error) {
 func (w *Writer) enter(history tier.ID) {
 	if w.memory == nil || w.memory.history != history {
 		w.memory = newMemory(history, Name{})
-		w.sweeper = newSweeper(w.o.Retention, w.o.Ages)
+		w.sweeper = newSweeper(w.o.Retention, w.o.Ages, w.o.Report)
 		w.update(func(t *Stats) { t.Newest, t.Current = time.Time{}, time.Time{} })
 	}
 }
@@ -163,7 +165,8 @@ func (w *Writer) save(ctx context.Context, s tier.Session) error {
 			return err
 		}
 	}
-	if _, err := w.follow(ctx, s); err != nil || (idle && m.current) {
+	names, err := w.follow(ctx, s)
+	if err != nil || (idle && m.current) {
 		return err
 	}
 	var follows []string
@@ -198,6 +201,7 @@ func (w *Writer) save(ctx context.Context, s tier.Session) error {
 	n := Name{History: s.History, Sequence: m.sequence + 1, Time: c.time, stateEnd: c.stateEnd, random: markOf(token)}
 	p.Name = n.object()
 	p.Follows = follows
+	p.Keeps = w.sweeper.keptOf(names)
 	w.last.Store(&n) // first: the point may arrive although the request fails
 	w.o.Ends = nil   // its own points go beyond them
 	if err := w.publish(ctx, s, p); err != nil {
