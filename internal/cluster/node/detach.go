@@ -47,6 +47,9 @@ func Detach(ctx context.Context, dir string, o oncelog.Options) (found Detached,
 	if found, err = detach(ctx, d); err != nil {
 		err = fmt.Errorf("detach %s: %w", dir, err)
 	}
+	if vfs.IsFull(err) {
+		err = fmt.Errorf("%w; free space, or copy the directory to a larger disk and detach the copy", err)
+	}
 	return found, errors.Join(err, d.Close())
 }
 

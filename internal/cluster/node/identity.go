@@ -103,7 +103,12 @@ func (l *loop) load(stored uint64) error {
 	return l.checkLength(stored)
 }
 
-func (l *loop) save() error { return l.saveState(l.state) }
+func (l *loop) save() error {
+	began := l.tasks.now()
+	err := l.saveState(l.state)
+	l.report.stalls.syncTime = l.tasks.now().Sub(began) / 2 // It syncs the file and its directory.
+	return err
+}
 
 func (n *Node) saveState(s nodefile.State) error {
 	if err := nodefile.Save(n.dir.FS(), nodeFile(n.dir), s); err != nil {

@@ -180,7 +180,7 @@ func (l *loop) tick() error {
 		return l.resume()
 	}
 	if !l.leaving || l.isLeader() {
-		l.raft.Tick()
+		l.tickRaft()
 	}
 	l.forgetLostLeader()
 	if err := l.drain(); err != nil {

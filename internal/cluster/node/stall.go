@@ -19,11 +19,23 @@ const (
 	leaderLagFirst = 5 * time.Second
 )
 
+// If all disks are slow, another leader would do no better. So a node allows for the time that a sync takes on its own
+// disk. A slow leader among fast followers is still replaced, because they go by theirs.
+const (
+	// electionSyncs is the least election timeout, in syncs. An election needs the saved votes of two nodes.
+	electionSyncs = 8
+	// storeSyncs is how many syncs a store may need for one step, such as its promotion.
+	storeSyncs = 12
+)
+
 // stalls is what the loop remembers in order to detect a disk or a store that hangs.
 type stalls struct {
 	wroteAt    time.Time // when the loop last wrote to the disk
 	appendedAt time.Time // when it last wrote entries
 	reportedAt time.Time // when the store last reported appends that have waited for long
+
+	syncTime time.Duration // of the last write of the Raft log or the node file
+	tickedAt time.Time     // when Raft last got a tick
 
 	goal   uint64    // an entry that the store had not applied at goalAt
 	goalAt time.Time // when goal was the commit index
@@ -46,6 +58,15 @@ func (s *Status) aged(age time.Duration) *Status {
 	return &old
 }
 
+// tickRaft advances the clock of Raft, which runs more slowly on a slow disk.
+func (l *loop) tickRaft() {
+	s := &l.report.stalls
+	if l.now.Sub(s.tickedAt).Abs() >= s.syncTime*electionSyncs/electionTicks {
+		s.tickedAt = l.now
+		l.raft.Tick()
+	}
+}
+
 // watchStalls runs at each tick of a node that takes part in Raft.
 func (l *loop) watchStalls() error {
 	s := &l.report.stalls
@@ -62,10 +83,11 @@ func (l *loop) watchStalls() error {
 	if h.state == StateLeader && h.applied >= l.commit {
 		s.patience = 0
 	}
+	allowance := storeSyncs * s.syncTime
 	// Appends that wait while no entry is proposed do not wait for the other nodes.
 	blocked := l.term != nil && len(l.proposals.inFlight) == 0 &&
-		l.now.Sub(s.reportedAt) < leaderLagFirst && l.now.Sub(s.appendedAt) > probeInterval
-	if blocked || l.now.Sub(s.movedAt) > leaderLagFirst+s.patience {
+		l.now.Sub(s.reportedAt) < leaderLagFirst && l.now.Sub(s.appendedAt) > probeInterval+allowance
+	if blocked || l.now.Sub(s.movedAt) > leaderLagFirst+s.patience+allowance {
 		l.replaceStuckLeader()
 	}
 	return l.probeDisk()

@@ -39,6 +39,9 @@ func (p *process) beforeOperation(op faultfs.Op) error {
 		if before := p.w.beforeLogFlush; before != nil && p.node != nil && isLogFlush(op) {
 			before(p, op)
 		}
+		if p.node != nil && p.syncTime > 0 && (op.Kind == faultfs.Sync || op.Kind == faultfs.SyncDir) {
+			p.w.sleep(p.syncTime)
+		}
 		if p.awaitDisk(hangsAll); p.dead {
 			return rig.ErrCrashed
 		}

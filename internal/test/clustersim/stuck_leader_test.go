@@ -132,3 +132,33 @@ func TestSlowCluster_KeepsItsLeader(t *testing.T) {
 		})
 	}
 }
+
+// Each sync takes longer than the election timeout of a fast disk.
+func TestSlowDisks_ReplaceTheLeaderOnlyIfAnotherIsFaster(t *testing.T) {
+	for _, syncTime := range []time.Duration{time.Second, 3 * time.Second} {
+		t.Run(fmt.Sprint(syncTime), func(t *testing.T) {
+			play(t, func(w *world) {
+				m, p := running3(w)
+				for _, node := range w.processes() {
+					node.syncTime = syncTime
+				}
+				w.sleep(2 * time.Minute) // The first slow sync looks like a disk that hangs.
+				term := w.term()
+				for range 4 {
+					p.write(events[0], "", 100)
+					w.sleep(time.Minute)
+				}
+				if w.term() != term {
+					w.fail("the term has changed from %d to %d", term, w.term())
+				}
+				slow := w.leader()
+				for _, node := range w.followers() {
+					node.syncTime = 0
+				}
+				w.awaitLeader(time.Minute, slow)
+				slow.syncTime = 0
+				m.check()
+			})
+		})
+	}
+}

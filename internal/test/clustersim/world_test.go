@@ -88,7 +88,8 @@ type process struct {
 	trusted  []string
 
 	dead, paused bool
-	syncFailed   bool // a write-back has failed, and the process will be killed
+	syncFailed   bool          // a write-back has failed, and the process will be killed
+	syncTime     time.Duration // of each sync of the Raft log and the node file
 	hangs        hang
 	losesPower   bool     // when it dies
 	missed       []func() // while it was paused

@@ -91,11 +91,11 @@ func unfit(err error) finding {
 
 // addCluster adds what the status of a node shows to be wrong.
 func (l *findingList) addCluster(s *cluster.Status) {
-	l.add(s.Leader < 0, finding{levelDown, "Records are refused: the cluster has no leader", "A majority of the nodes must run and reach each other.", "nodes"})
+	l.add(s.Leader < 0, finding{levelDown, "Records are refused: the cluster has no leader", "A majority of the nodes must run, reach each other, and have space. If the others have a leader, check this node's disk and links.", "nodes"})
 	l.add(s.Leader >= 0 && !s.InSync(), finding{levelDown, "This node is not in sync", "It catches up by itself while it reaches the leader.", "nodes"})
 	l.add(s.Full, finding{levelDown, "Records are refused: the disks of the cluster are nearly full",
 		freeSpace, "nodes"})
-	l.add(s.Leader >= 0 && !s.AllInSync(), finding{levelWarning, "Not all nodes are in sync: " + clustercmd.Summary(*s), "Start the nodes that are down.", "nodes"})
+	l.add(s.Leader >= 0 && !s.AllInSync(), finding{levelWarning, "Not all nodes are in sync: " + clustercmd.Summary(*s), "Start the nodes that are down, and look at the status of those that run.", "nodes"})
 	for _, problem := range clustercmd.Problems(*s) {
 		l.add(true, finding{levelWarning, "The cluster has a problem", strings.ToUpper(problem[:1]) + problem[1:] + ".", "nodes"})
 	}
