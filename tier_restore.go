@@ -54,6 +54,7 @@ type RestoreFinding struct {
 	//   - "missing": the bucket lacks a tiered segment of the point.
 	//   - "beyond": the original has uploaded segments with records that are newer than the point.
 	//   - "unlisted": the bucket has segments with older records that the point does not know.
+	//   - "successor": several stores have points, and this one was chosen because it continues the others.
 	//   - "unregistered": the bucket is read-only, so nothing keeps the original from deleting the tiered
 	//     segments of the restored store until that is opened with write access.
 	Kind      string

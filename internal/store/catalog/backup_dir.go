@@ -171,7 +171,7 @@ func (d *backupDir) take(made bool) error {
 	if !made {
 		entries, err := d.fs.ReadDir(d.partial)
 		if err == nil && slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != datadir.LockFile }) {
-			err = fmt.Errorf("%w: %s is there, left by a snapshot that was killed; it is incomplete: remove it",
+			err = fmt.Errorf("%w: %s is there, left by a backup or a restore that was killed; it is incomplete: remove it",
 				ErrSnapshotTarget, d.partial)
 		}
 		if err != nil {

@@ -212,7 +212,7 @@ func TestSnapshot_Killed(t *testing.T) {
 		_, err := again.Snapshot(t.Context(), copyDir)
 		if err != nil && len(tree(t, killed, copyDir+PartialSuffix)) > 0 {
 			partial++
-			if !errors.Is(err, ErrSnapshotTarget) || !strings.Contains(err.Error(), "copy.partial is there, left by a snapshot that was killed") {
+			if !errors.Is(err, ErrSnapshotTarget) || !strings.Contains(err.Error(), "copy.partial is there, left by a backup or a restore that was killed") {
 				t.Fatalf("n = %d: %v", n, err)
 			}
 			if err := removeTree(killed, copyDir+PartialSuffix); err != nil {

@@ -18,9 +18,17 @@ import (
 // chosen returns the store that a restore without options takes, or "" if it asks for one.
 func (s *site) chosen() string {
 	s.t.Helper()
-	p, err := oncelog.Restore(ctx, s.bucket.Clone(), "data", oncelog.RestoreOptions{FS: oncelog.NewMemFS()})
-	if !errors.Is(err, oncelog.ErrSeveralStores) {
-		must(s.t, err)
+	named := false
+	found := func(f oncelog.RestoreFinding) { named = named || f.Kind == "successor" }
+	p, err := oncelog.Restore(ctx, s.bucket.Clone(), "data", oncelog.RestoreOptions{FS: oncelog.NewMemFS(), Found: found})
+	if errors.Is(err, oncelog.ErrSeveralStores) {
+		return ""
+	}
+	must(s.t, err)
+	points, err := oncelog.RestorePoints(ctx, s.bucket)
+	must(s.t, err)
+	if hadChoice := slices.ContainsFunc(points, func(other oncelog.RestorePoint) bool { return other.Store != p.Store }); named != hadChoice {
+		s.t.Errorf("other stores have points: %v; the restore says so: %v", hadChoice, named)
 	}
 	return p.Store
 }

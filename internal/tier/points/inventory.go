@@ -30,6 +30,7 @@ const (
 	Missing      = "missing"      // the bucket lacks records that the point expects there
 	Beyond       = "beyond"       // the bucket has records that are newer than the point
 	Unlisted     = "unlisted"     // the bucket has records that the table of the point lacks
+	Successor    = "successor"    // other stores have points too
 	Unregistered = "unregistered" // the bucket has not taken the claim of the restored store
 )
 

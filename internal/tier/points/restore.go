@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/store/catalog"
@@ -53,6 +54,10 @@ func Restore(ctx context.Context, b bucket.Bucket, dir string, o RestoreOptions)
 		return Restored{}, explain(ctx, b, names[len(names)-1], err, "Restore a newer point")
 	}
 	n, p := c.name, c.point
+	if others := othersWithPoints(stores, s); len(others) > 0 && o.Point == "" {
+		c.findings = append(c.findings, Finding{Kind: Successor, Text: fmt.Sprintf("the store %v was chosen, because it continues %s. "+
+			"If it was only a rehearsal, restore again and name the other one as the store", s.History, strings.Join(others, " and "))})
+	}
 	id, err := tier.ParseIdentity(p.manifest.Properties[tier.Property])
 	if err != nil {
 		return Restored{}, s.advise(n, fmt.Errorf("%w: %s: %v", ErrDamaged, n.object(), err))
@@ -90,6 +95,16 @@ func Restore(ctx context.Context, b bucket.Bucket, dir string, o RestoreOptions)
 		err = errors.Join(err, withdraw(ctx, b, id))
 	}
 	return Restored{}, err
+}
+
+// othersWithPoints returns the ids of the stores that could have been restored in place of the chosen one.
+func othersWithPoints(stores []Store, chosen *Store) (ids []string) {
+	for _, s := range stores {
+		if s.History != chosen.History && len(s.Points) > 0 {
+			ids = append(ids, s.History.String())
+		}
+	}
+	return ids
 }
 
 // explain replaces the error for a damaged point if that point is gone. A store deletes a description before its packs.
@@ -140,7 +155,7 @@ func (h *holder) begin(ctx context.Context) error {
 	h.claimed = true
 	_, _, err := h.bucket.Get(ctx, h.name.object(), 0, nil)
 	if errors.Is(err, bucket.ErrNotFound) {
-		return fmt.Errorf("%w: it has just expired", ErrNoPoint)
+		return fmt.Errorf("%w: it has just expired, so run the restore again", ErrNoPoint)
 	}
 	return err
 }
@@ -170,12 +185,15 @@ func (h *holder) advice() string {
 	return "The original keeps the point of a restore unless it runs release 0.6.0 or earlier, or the restore pauses for a day. Run it again, and if necessary " + otherwise
 }
 
+// ErrClaimStays reports that a restore could not withdraw its claim.
+var ErrClaimStays = errors.New("the bucket may still have a claim")
+
 // withdraw deletes the claim of a restored store that will not use it.
 func withdraw(ctx context.Context, b bucket.Bucket, id tier.Identity) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), forgetTimeout)
 	defer cancel()
 	if err := b.Delete(ctx, tier.Claim{Identity: id}.Name()); err != nil {
-		return fmt.Errorf("the bucket may still have a claim of the store %s: %w", id.History, err)
+		return fmt.Errorf("%w of the store %s, which holds its space until you delete that store with 'oncelog restore --forget': %w", ErrClaimStays, id.History, err)
 	}
 	return nil
 }

@@ -98,7 +98,7 @@ func (r *restore) restore(ctx context.Context, b bucket.Bucket, dir string) erro
 		Progress: func(done, total int64) { r.Progress.Share(dir, done, total) }})
 	r.Progress.Done()
 	switch {
-	case err != nil && ctx.Err() != nil:
+	case err != nil && ctx.Err() != nil && !errors.Is(err, points.ErrClaimStays):
 		return errors.New("stopped: nothing is restored")
 	case errors.Is(err, oncelog.ErrRestorePointDamaged):
 		return &ui.ExitError{Code: ui.ExitDamaged, Err: fmt.Errorf("%w\nChoose a point with --point; 'oncelog verify --tier URL' shows which are damaged", err)}
@@ -142,7 +142,7 @@ func (r *restore) restore(ctx context.Context, b bucket.Bucket, dir string) erro
 		ui.Note(r.Stderr, "%d tiered segments are missing; put them back from the versions or a backup of the bucket", p.Missing)
 	}
 	if slices.ContainsFunc(findings, func(f oncelog.RestoreFinding) bool { return f.Kind == points.Beyond }) {
-		ui.Note(r.Stderr, "the restored store lacks the records beyond the point. They stay in the bucket until you forget the store %s", p.Store)
+		ui.Note(r.Stderr, "the restored store lacks the records beyond the point. They belong to the original, %s, so keep that store in the bucket if you need them", p.Store)
 	}
 	ui.Note(r.Stderr, "start the broker on %s with --tier %s, and then restart all producers", dir, r.address())
 	ui.Note(r.Stderr, "the restored store has the id %s. If this is a rehearsal, stop that store afterwards, and run: oncelog restore --forget %[1]s --apply %s",
@@ -224,7 +224,7 @@ func (r *restore) forgetStore(ctx context.Context, b bucket.Bucket) error {
 	}
 	i := slices.IndexFunc(stores, func(s points.Store) bool { return s.History == history })
 	if i < 0 && before.objects == 0 {
-		return fmt.Errorf("%v has no store %s: 'oncelog restore --list URL' shows its stores", b, history)
+		return fmt.Errorf("%v has no store %s, so there is nothing to delete. A copy that was restored without write access has no id there: 'oncelog restore --list URL' shows its stores", b, history)
 	}
 	stopped, err := tier.HasStopped(ctx, b, history)
 	if err != nil {

@@ -29,6 +29,8 @@ A row is printed for each difference between the point and the bucket:
                 Keep it in the bucket if you may need them.
   unlisted      The bucket has older records that the point does not know.
                 'oncelog repair DIR --tier URL' adds them.
+  successor     The store was chosen among several, because it continues the
+                others. If it was a rehearsal, restore again with --store.
   unregistered  The bucket is read-only, so a running original may delete
                 segments that DIR needs. Start it with write access.
 
