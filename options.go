@@ -48,6 +48,12 @@ type Options struct {
 	// JournalBytes is the size of the commit journal. The first append that needs the journal
 	// creates it, and a clean Close removes it. The default is 64 MiB.
 	JournalBytes int64
+	// ParallelJournal turns on or off the journal's path for many cores, which writes a backlog in
+	// parallel pieces and wakes the appenders in parallel. Both paths give the same guarantees. By
+	// default it is on from eight cores (GOMAXPROCS). On such a machine, "oncelog bench suite --only
+	// cores" shows which is faster.
+	ParallelJournal *bool
+
 	// TailBytes is the size of oncelog.tail, the write buffer for topics with DurabilityOS. It is a
 	// memory-mapped file, so its content survives a crash of the process. Appends that do not fit
 	// are written directly to their segments. The file is created and removed like the journal.
@@ -211,6 +217,8 @@ func (o Options) validate() error {
 		return bad("TailBytes is %d, want 0 (64 MiB) or at least %d", o.TailBytes, tailBytesMin)
 	case o.Direct && (o.MemoryBytes != 0 || o.JournalBytes != 0 || o.TailBytes != 0):
 		return bad("Direct is set, and so is MemoryBytes, JournalBytes or TailBytes, which it leaves unused")
+	case o.ParallelJournal != nil && *o.ParallelJournal && (o.Direct || o.Manual):
+		return bad("ParallelJournal is on, but a store with Direct has no journal, and one with Manual does nothing in parallel")
 	case o.MappedBytes != 0 && o.MappedBytes < segment.WindowStride:
 		return bad("MappedBytes is %d, want 0 (default) or at least %d; Pread maps nothing", o.MappedBytes, segment.WindowStride)
 	case o.Pread && o.MappedBytes != 0:
@@ -246,7 +254,7 @@ func (o Options) catalog(dir string, files *segment.Files, ages *clock.Clock) ca
 		ReadOnly: o.ReadOnly, Durability: o.Durability, SegmentBytes: o.SegmentBytes,
 		ProducerExpiration: o.ProducerExpiration, ProducersMax: o.ProducersMax,
 		Direct: o.Direct, AcceptForeign: o.AcceptForeign, MetadataDir: o.MetadataDir, MemoryBytes: o.MemoryBytes, JournalBytes: o.JournalBytes, TailBytes: o.TailBytes,
-		Parallelism: o.RecoveryParallelism, CheckpointInterval: o.CheckpointInterval, CheckpointBytes: o.CheckpointBytes,
+		ParallelJournal: o.ParallelJournal, Parallelism: o.RecoveryParallelism, CheckpointInterval: o.CheckpointInterval, CheckpointBytes: o.CheckpointBytes,
 		RetentionInterval: o.RetentionInterval, ErasureTime: o.ErasureTime, Events: o.Events, Manual: o.Manual, HoldRetention: o.Kafka != nil,
 		Compaction: cleaner.Options(o.Compaction), CompactionOf: topicconfig.CacheCompaction(),
 	}

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"errors"
 	"runtime"
 	"sync"
@@ -23,6 +24,9 @@ const (
 	FlushBytes    = journal.FlushBytes
 )
 
+// ManyCoresMin is the number of cores from which the journal works in parallel by default.
+const ManyCoresMin = 8
+
 // Options configures a Manager.
 type Options struct {
 	FS  vfs.FS
@@ -32,6 +36,7 @@ type Options struct {
 	MappedBytes  int64 // size of the mapped file, at most; 0: 64 MiB
 	JournalBytes int64 // size of the journal; 0: 64 MiB
 	Delay        time.Duration
+	Parallel     *bool  // the journal takes its path for many cores; nil: from ManyCoresMin cores on
 	Manual       bool   // start no goroutine; see journal.Options
 	Full         func() // called when half of the journal is ready to be freed; see journal.Options
 
@@ -46,9 +51,9 @@ func BatchMax(journalBytes int64) int64 { return journal.BatchMax(journalBytes) 
 // file is created when the first append needs it. All methods are safe for concurrent use. A
 // nil Manager has no files.
 type Manager struct {
-	o     Options
-	cores int // when the store was opened, as for its other goroutines
-	pool  *buffer.Pool
+	o         Options
+	manyCores bool // when the store was opened, as for its other goroutines
+	pool      *buffer.Pool
 
 	mu       sync.Mutex // held while a file is created
 	journal  *journal.Journal
@@ -59,7 +64,8 @@ type Manager struct {
 
 // NewManager returns a Manager without files.
 func NewManager(o Options) *Manager {
-	return &Manager{o: o, cores: runtime.GOMAXPROCS(0), pool: buffer.NewPool(o.MemoryBytes)}
+	manyCores := cmp.Or(o.Parallel, new(runtime.GOMAXPROCS(0) >= ManyCoresMin))
+	return &Manager{o: o, manyCores: *manyCores, pool: buffer.NewPool(o.MemoryBytes)}
 }
 
 // Journal returns the commit journal, or nil if it is not running.
@@ -83,7 +89,7 @@ func (m *Manager) StartJournal(store [16]byte, inUse func() error) error {
 	}
 	j, err := journal.Start(journal.Options{
 		FS: m.o.FS, Dir: m.o.Dir, Store: store, Bytes: m.o.JournalBytes, Delay: m.o.Delay,
-		Cores: m.cores, Manual: m.o.Manual, Full: m.o.Full, Commit: m.o.Commit,
+		ManyCores: m.manyCores, Manual: m.o.Manual, Full: m.o.Full, Commit: m.o.Commit,
 	})
 	if err != nil {
 		return err

@@ -25,7 +25,7 @@ type backing struct {
 func newBacking(c *Catalog) *backing {
 	o := wal.Options{
 		FS: c.o.Log.FS, Dir: c.dir, MemoryBytes: c.o.MemoryBytes, MappedBytes: c.o.TailBytes, JournalBytes: c.o.JournalBytes,
-		Manual: c.o.Manual, Full: c.space.job.Schedule,
+		Parallel: c.o.ParallelJournal, Manual: c.o.Manual, Full: c.space.job.Schedule,
 	}
 	if c.member != nil {
 		o.Commit = c.member.commitRun

@@ -42,11 +42,12 @@ type Options struct {
 	Direct bool
 	// AcceptForeign sets journal, rescue file and mapped file aside, all of them, if another
 	// program wrote into a log after a crash, at a place where these files have other data.
-	AcceptForeign bool
-	MetadataDir   string // has the metadata log of the cluster; "": Dir, if it has one
-	MemoryBytes   int64  // memory of the write buffers at DurabilityFsync; 0: 64 MiB
-	JournalBytes  int64  // of the commit journal; 0: 64 MiB
-	TailBytes     int64  // of the mapped file; 0: 64 MiB
+	AcceptForeign   bool
+	MetadataDir     string // has the metadata log of the cluster; "": Dir, if it has one
+	MemoryBytes     int64  // memory of the write buffers at DurabilityFsync; 0: 64 MiB
+	ParallelJournal *bool  // see wal.Options.Parallel
+	JournalBytes    int64  // of the commit journal; 0: 64 MiB
+	TailBytes       int64  // of the mapped file; 0: 64 MiB
 
 	Parallelism        int           // logs that are opened, recovered or closed at once; 0: twice the processors, at least 16, as far as descriptors allow
 	CheckpointInterval time.Duration // 0: 30 s

@@ -14,6 +14,7 @@ import (
 const (
 	writeBufferProperty = "oncelog.write.buffer.bytes"
 	journalProperty     = "oncelog.journal.bytes"
+	parallelProperty    = "oncelog.journal.parallel"
 	tailProperty        = "oncelog.tail.bytes"
 	backlogProperty     = "oncelog.backlog.max.bytes"
 
@@ -35,6 +36,11 @@ func (s *serving) buffers() []property {
 	return []property{
 		{writeBufferProperty, size(writeBufferBytesMin, unlimited, &o.MemoryBytes)},
 		{journalProperty, size(wal.JournalBytesMin, fileBytesMax, &o.JournalBytes)},
+		{parallelProperty, func(v settings.Value) {
+			if choice := v.Choice("auto", "true", "false"); choice == "true" || choice == "false" {
+				o.ParallelJournal = new(choice == "true")
+			}
+		}},
 		{tailProperty, size(tailBytesMin, fileBytesMax, &o.TailBytes)},
 		{backlogProperty, func(v settings.Value) {
 			n, _ := v.Number(-1)
@@ -71,6 +77,7 @@ func (s *serving) checkBuffers(p *settings.Properties) {
 		fileBytes  int64
 	}{
 		{writeBufferProperty, oncelog.DurabilityFsync, 0}, {journalProperty, oncelog.DurabilityFsync, o.JournalBytes},
+		{parallelProperty, oncelog.DurabilityFsync, 0},
 		{tailProperty, oncelog.DurabilityOS, o.TailBytes}, {backlogProperty, oncelog.DurabilityOS, 0},
 	} {
 		switch v := p.Get(b.name); {
@@ -110,6 +117,8 @@ var bufferProperties = []Description{
 	{writeBufferProperty, "integer", "67108864", "Memory for `fsync` appends that are not in their segments yet, at least 2 MiB. Appends wait when it is full." + shrinks, ""},
 	{journalProperty, "integer", "67108864", "Size of the journal for `fsync` appends, from 64 KiB to 64 GiB. A larger one absorbs longer bursts, and makes recovery take longer. " +
 		"A cluster has no journal, and refuses this property.", ""},
+	{parallelProperty, "string", "auto", "Whether the journal takes its path for many cores: `true`, `false`, or `auto` for eight cores and more. " +
+		"Both paths give the same guarantees, and [the benchmark suite](../how-to/sizing.md#find-what-limits-a-node) shows which is faster.", ""},
 	{tailProperty, "integer", "67108864", "Size of the memory-mapped file for `os` appends, from 256 KiB to 64 GiB. Each busy partition uses up to 1 MiB of it. " +
 		"The file takes at most half of the free disk space. A cluster refuses this property." + shrinks, ""},
 	{backlogProperty, "integer", "-1", "Bytes that a partition with `os` durability accepts after its last checkpoint before appends wait for the next one. " +

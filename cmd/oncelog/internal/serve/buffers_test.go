@@ -18,9 +18,9 @@ import (
 
 func TestBuffers_Options(t *testing.T) {
 	s, err := configured(t, "log.dir=/a\noncelog.write.buffer.bytes=2097152\noncelog.journal.bytes=65536\noncelog.tail.bytes=262144",
-		[]string{"KAFKA_ONCELOG_BACKLOG_MAX_BYTES=1000"})
+		[]string{"KAFKA_ONCELOG_BACKLOG_MAX_BYTES=1000", "KAFKA_ONCELOG_JOURNAL_PARALLEL=false"})
 	mustSucceed(t, err)
-	if o := s.options.Store; o.MemoryBytes != 2<<20 || o.JournalBytes != 64<<10 || o.TailBytes != 256<<10 || o.BacklogBytesMax != 1000 {
+	if o := s.options.Store; o.MemoryBytes != 2<<20 || o.JournalBytes != 64<<10 || o.TailBytes != 256<<10 || o.BacklogBytesMax != 1000 || *o.ParallelJournal {
 		t.Errorf("the store gets %+v", o)
 	}
 }
@@ -33,6 +33,8 @@ func TestBuffers_Problems(t *testing.T) {
 		{alone, "oncelog.journal.bytes=68719476737", "want at most 64 GiB", ""},
 		{alone, "oncelog.journal.bytes=1MiB", "want a whole number", ""},
 		{alone, "oncelog.journal.bytes=1048576", "", ""},
+		{alone, "oncelog.journal.parallel=yes", "auto", ""},
+		{node, "oncelog.journal.parallel=true", "", ""},
 		{alone, "oncelog.tail.bytes=1048576", "", "only applies to topics with os durability"},
 		{alone, "oncelog.backlog.max.bytes=1", "", "only applies to topics with os durability"},
 		{atOS, "oncelog.tail.bytes=262143", "want 262144 or more", ""},

@@ -11,12 +11,9 @@ import (
 // On a fast disk, one flusher that copies, hashes, writes and syncs cannot keep the disk busy. With enough cores
 // it therefore only cuts a backlog into runs, and flights do the rest in parallel. With few cores, that would only add
 // system calls and switches of goroutines.
-const (
-	// manyCoresMin is the number of cores from which a backlog is cut, and waiters are woken after the unlock.
-	manyCoresMin = 8
-	// cutBytesDefault is the size at which a run is full.
-	cutBytesDefault = 128 << 10
-)
+
+// cutBytesDefault is the size at which a run is full.
+const cutBytesDefault = 128 << 10
 
 // cutBytesForced replaces cutBytesDefault if it is not 0.
 var cutBytesForced atomic.Int64
@@ -29,7 +26,7 @@ func ForceCutBytes(n int64) { cutBytesForced.Store(n) }
 // backlog of a file without direct writes.
 func (j *Journal) followCores() {
 	forced := cmp.Or(vfs.SimulatedCutBytes(j.o.FS), cutBytesForced.Load())
-	j.manyCores = forced > 0 || j.o.Cores >= manyCoresMin && !j.o.Manual
+	j.manyCores = forced > 0 || (j.o.ManyCores && !j.o.Manual)
 	switch {
 	case !j.HasFile():
 		j.cutBytes = cmp.Or(forced, min(commitFullBytes, j.runMax/commitFullRuns))

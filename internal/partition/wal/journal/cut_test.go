@@ -77,20 +77,19 @@ func (a *airfield) wantPrefix(least int64) {
 
 func TestCut_FollowsCores(t *testing.T) {
 	for _, c := range []struct {
-		cores          int
-		direct, manual bool
-		cuts           bool
+		many, direct, manual bool
+		cuts                 bool
 	}{
-		{cores: 2, direct: true},
-		{cores: 64},
-		{cores: 64, direct: true, manual: true},
-		{cores: 64, direct: true, cuts: vfs.SyncErrorsReachAll},
+		{direct: true},
+		{many: true},
+		{many: true, direct: true, manual: true},
+		{many: true, direct: true, cuts: vfs.SyncErrorsReachAll},
 	} {
 		mem := vfs.NewMem()
 		if c.direct {
 			mem.SetDirect(1 << 30)
 		}
-		j := started(t, Options{FS: mem, Cores: c.cores, Manual: c.manual, Bytes: 8 << 20, Delay: never})
+		j := started(t, Options{FS: mem, ManyCores: c.many, Manual: c.manual, Bytes: 8 << 20, Delay: never})
 		l := join(t, j, 1, 1+(512<<10)/waitingBatch)
 		if j.filler != nil {
 			j.filler.wait(1 << 40)
@@ -115,7 +114,7 @@ func TestCut_EndsWithDirectWrites(t *testing.T) {
 		const backlog = (512 << 10) / waitingBatch
 		a := &airfield{t: t, mem: vfs.NewMem()}
 		a.mem.SetDirect(1 << 30)
-		j := started(t, Options{FS: faultfs.New(a.mem, faultfs.Plan{Hook: a.hook}), Cores: 64, Bytes: 8 << 20, Delay: never})
+		j := started(t, Options{FS: faultfs.New(a.mem, faultfs.Plan{Hook: a.hook}), ManyCores: true, Bytes: 8 << 20, Delay: never})
 		l := join(t, j, 1, 1+2*backlog)
 		synctest.Wait() // the filler ends
 		must(t, l.wait(l.publish(0, nil)))

@@ -34,8 +34,8 @@ type Options struct {
 	Bytes int64
 	// Delay replaces FlushInterval; 0 means FlushInterval.
 	Delay time.Duration
-	// Cores is the number of cores that the process may use. With many, flights write a backlog in parallel.
-	Cores int
+	// ManyCores makes flights write a backlog in parallel, and wakes waiters after the unlock.
+	ManyCores bool
 	// Manual starts no goroutine: only the callers of its methods flush.
 	Manual bool
 	// Full is called when a half was closed, so that Due returns it, and when a later flush
