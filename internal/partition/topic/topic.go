@@ -65,8 +65,7 @@ func CheckName(name string) error {
 	case len(name) > NameBytesMax:
 		return fmt.Errorf("%w: %d bytes, at most %d", ErrInvalidName, len(name), NameBytesMax)
 	}
-	for i := range len(name) {
-		c := name[i]
+	for _, c := range name {
 		ok := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '.' || c == '_' || c == '-'
 		if !ok {
 			return fmt.Errorf("%w: %q holds %q; letters, digits, '.', '_' and '-' are allowed", ErrInvalidName, name, c)

@@ -56,7 +56,7 @@ func TestCheckName(t *testing.T) {
 		}
 	}
 	for name, text := range map[string]string{
-		"": "empty", ".": `"."`, "..": `".."`, "a/b": `'/'`, "a b": `' '`, "a\n": `'\n'`, "ü": "allowed", "a:b": `':'`,
+		"": "empty", ".": `"."`, "..": `".."`, "a/b": `'/'`, "a b": `' '`, "a\n": `'\n'`, "ü": `'ü'`, "a:b": `':'`,
 		strings.Repeat("x", NameBytesMax+1): "250 bytes, at most 249",
 	} {
 		if err := CheckName(name); !errors.Is(err, ErrInvalidName) || !strings.Contains(err.Error(), text) {

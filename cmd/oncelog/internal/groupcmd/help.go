@@ -136,7 +136,7 @@ the group's isolation level is unknown.
 --to-group copies the offsets of another group. --to-file takes them from a
 file, which has one of these forms:
   - lines with topic, partition and offset, separated by commas or spaces, as
-    'kafka-consumer-groups.sh --export' writes them
+    'kafka-consumer-groups.sh --export' writes them, also for several groups
   - the output of 'group describe', or the new offsets in the output of
     'group reset', such as that of a dry run
 

@@ -44,7 +44,7 @@ func (f *offsetFile) checkUndo(group string) error {
 const offsetFileBytesMax = 256 << 20
 
 // readOffsetFile reads a file, or stdin for "-". With old, it takes the offsets from before a reset.
-func readOffsetFile(path string, stdin io.Reader, old bool) (offsetFile, error) {
+func readOffsetFile(path string, stdin io.Reader, group string, old bool) (offsetFile, error) {
 	in := stdin
 	if path != "-" {
 		f, err := os.Open(path)
@@ -61,23 +61,45 @@ func readOffsetFile(path string, stdin io.Reader, old bool) (offsetFile, error) 
 	case len(b) > offsetFileBytesMax:
 		return offsetFile{}, fmt.Errorf("the file is larger than %s: split it", ui.SizeText(offsetFileBytesMax))
 	}
-	return parseOffsetFile(b, old)
+	return parseOffsetFile(b, group, old)
 }
 
 // parseOffsetFile parses the formats that the help of 'group reset' lists.
-func parseOffsetFile(b []byte, old bool) (offsetFile, error) {
+func parseOffsetFile(b []byte, group string, old bool) (offsetFile, error) {
 	p := offsetParser{offsetFile: offsetFile{offsets: positions{}, applied: positions{}}, old: old}
 	content := withoutRemarks(string(text.Decode(b)))
 	var err error
 	if start := strings.TrimSpace(content); strings.HasPrefix(start, "{") || strings.HasPrefix(start, "[") {
 		err = p.parseJSON(content)
 	} else {
-		err = p.parseTable(strings.Split(content, "\n"))
+		err = p.parseTable(linesOfGroup(strings.Split(content, "\n"), group))
 	}
 	if err == nil && len(p.offsets) == 0 {
 		err = errors.New("the file has no offsets")
 	}
 	return p.offsetFile, err
+}
+
+// linesOfGroup turns Kafka's export of several groups into that of one, with the other lines empty. It returns any
+// other file unchanged, and also an export that lacks the group.
+func linesOfGroup(lines []string, group string) []string {
+	own, found := make([]string, len(lines)), false
+	for i, line := range lines {
+		if strings.TrimSpace(line) == "" {
+			continue
+		}
+		cells := cellsOf(line, separatorOf(line))
+		if len(cells) != 4 || !isPlainRow(strings.Join(cells[1:], ",")) {
+			return lines
+		}
+		if cells[0] == group {
+			own[i], found = strings.Join(cells[1:], ","), true
+		}
+	}
+	if !found {
+		return lines
+	}
+	return own
 }
 
 // withoutRemarks empties the lines with comments or with the command's messages, and ends all lines with \n.

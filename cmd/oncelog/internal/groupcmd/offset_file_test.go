@@ -11,6 +11,7 @@ func TestParseOffsetFile_Formats(t *testing.T) {
 	want := positions{{Topic: "a"}: 9007199254740993, {Topic: "topic", Index: 1}: -1}
 	for name, content := range map[string]string{
 		"Kafka's export": "a,0,$\ntopic,1,-\n",
+		"several groups": "h,a,0,7\ng,a,0,$\nh,b,0,7\ng,topic,1,-\n",
 		"spaces":         "# saved today\n\n a\t0  $\na 0 $\ntopic 1 -",
 		"Windows":        "\ufeff\"a\";\"0\";\"$\"\r\n;;\r\ntopic;1;-;\r\n",
 		"spreadsheet":    "Offsets of billing,,\nNew Offset,Topic,Partition,\n$,a,0,\n-,topic,1,\n",
@@ -23,7 +24,7 @@ func TestParseOffsetFile_Formats(t *testing.T) {
 			`{"topic":"topic","partition":1,"new_offset":null}]`,
 	} {
 		content = strings.ReplaceAll(content, "$", large)
-		if got, err := parseOffsetFile([]byte(content), false); err != nil || !maps.Equal(got.offsets, want) {
+		if got, err := parseOffsetFile([]byte(content), "g", false); err != nil || !maps.Equal(got.offsets, want) {
 			t.Errorf("%s: got %v, %v", name, got.offsets, err)
 		}
 	}
@@ -47,11 +48,11 @@ func TestParseOffsetFile_Refusals(t *testing.T) {
 		`[{"kind":"group","group":"g"},{"kind":"group","group":"h"}]`: `element 2: the file has the groups`,
 		"TOPIC PARTITION NEW_OFFSET CHANGED\na 0 12 true\na 1 1":      "line 3: \"a 1 1\" has 3 columns",
 	} {
-		if _, err := parseOffsetFile([]byte(content), false); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := parseOffsetFile([]byte(content), "g", false); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %q", content, err, want)
 		}
 	}
-	if _, err := parseOffsetFile([]byte("a,0,1"), true); err == nil || !strings.Contains(err.Error(), "no old offset") {
+	if _, err := parseOffsetFile([]byte("a,0,1"), "g", true); err == nil || !strings.Contains(err.Error(), "no old offset") {
 		t.Errorf("--undo with only new offsets: %v", err)
 	}
 }

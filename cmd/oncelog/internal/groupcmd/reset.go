@@ -131,6 +131,7 @@ func (r *reset) parse(cmd *cobra.Command) error {
 	case len(r.only) > 0 && len(r.topics) != 1:
 		return errors.New("--partition needs one --topic")
 	}
+	r.group = cmd.Flags().Arg(cmd.Flags().NArg() - 1)
 	value := cmd.Flag(given[0]).Value.String()
 	if err := r.parseTarget(given[0], value, cmd.InOrStdin()); err != nil {
 		return fmt.Errorf("--%s %q: %w", given[0], value, err)
@@ -144,7 +145,7 @@ func (r *reset) parseTarget(flag, value string, stdin io.Reader) (err error) {
 		r.kind, r.other = toGroup, value
 	case flag == "to-file" || flag == "undo":
 		r.kind, r.other, r.restores = toFile, value, flag == "undo"
-		r.file, err = readOffsetFile(value, stdin, r.restores)
+		r.file, err = readOffsetFile(value, stdin, r.group, r.restores)
 	case flag == "by":
 		if d, ok := ui.ParseDuration(value); ok {
 			r.kind, r.amount = byTime, d.Milliseconds()
@@ -170,7 +171,7 @@ func (r *reset) parseTarget(flag, value string, stdin io.Reader) (err error) {
 
 func (r *reset) run(ctx context.Context, args []string) error {
 	name := args[0]
-	if r.group = name; r.restores {
+	if r.restores {
 		if err := r.file.checkUndo(name); err != nil {
 			return fmt.Errorf("--undo %q: %w; nothing was changed", r.other, err)
 		}

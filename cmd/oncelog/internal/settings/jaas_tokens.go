@@ -2,6 +2,7 @@ package settings
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -32,8 +33,8 @@ type scanner struct {
 // errorAt returns an error with a position, and without any of the text, which has passwords.
 func (s *scanner) errorAt(pos int, problem string) error {
 	before := string(s.text[:pos])
-	if lines := strings.Count(before, "\n"); lines > 0 {
-		return fmt.Errorf("in line %d: %s", lines+1, problem)
+	if slices.Contains(s.text, '\n') {
+		return fmt.Errorf("in line %d: %s", strings.Count(before, "\n")+1, problem)
 	}
 	return fmt.Errorf("at character %d: %s", pos+1, problem)
 }
