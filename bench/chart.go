@@ -10,17 +10,19 @@ import (
 	"strings"
 )
 
-// chart is a line chart with logarithmic axes. Each line has its name at its end, and markers
+// chart is a line chart. Each line has its name at its end, and markers
 // and dashes of its own, so that it needs no colours.
 type chart struct {
-	Title  string
-	Note   string
-	X      string // label of the axis
-	xText  func(float64) string
-	yText  func(float64) string
-	lines  []chartLine
-	xs     []float64 // marked places of the x axis
-	yRange [2]float64
+	Title   string
+	Note    string
+	X       string // label of the axis
+	xText   func(float64) string
+	yText   func(float64) string
+	logY    bool // for latencies; otherwise the axis is linear, and begins at 0
+	linearX bool // for time, with lines that have too many points for markers; otherwise the axis is logarithmic
+	lines   []chartLine
+	xs      []float64 // marked places of the x axis
+	yRange  [2]float64
 }
 
 // chartLine is a line of a chart. The first of oncelog's own lines is drawn thicker.
@@ -32,6 +34,8 @@ type chartLine struct {
 
 type chartPoint struct{ x, y, low, high float64 }
 
+func pointAt(x, y float64) chartPoint { return chartPoint{x: x, y: y, low: y, high: y} }
+
 // addPoint adds a point to the line with this name, unless the line has one at that place.
 func (c *chart) addPoint(line string, own bool, p chartPoint) {
 	n := slices.IndexFunc(c.lines, func(l chartLine) bool { return l.name == line })
@@ -39,7 +43,7 @@ func (c *chart) addPoint(line string, own bool, p chartPoint) {
 		c.lines = append(c.lines, chartLine{name: line, own: own})
 		n = len(c.lines) - 1
 	}
-	if l := &c.lines[n]; !slices.ContainsFunc(l.points, func(o chartPoint) bool { return o.x == p.x }) {
+	if l := &c.lines[n]; c.linearX || !slices.ContainsFunc(l.points, func(o chartPoint) bool { return o.x == p.x }) {
 		l.points = append(l.points, p)
 	}
 }
@@ -57,12 +61,17 @@ const (
 	dashes                  = 5
 )
 
-// logPlace returns where a value is between two places, on a logarithmic scale.
-func logPlace(v, low, high, from, to float64) float64 {
+// linearPlace returns where a value is between two places.
+func linearPlace(v, low, high, from, to float64) float64 {
 	if high <= low {
 		return (from + to) / 2
 	}
-	return from + (to-from)*(math.Log(v)-math.Log(low))/(math.Log(high)-math.Log(low))
+	return from + (to-from)*(v-low)/(high-low)
+}
+
+// logPlace is linearPlace on a logarithmic scale.
+func logPlace(v, low, high, from, to float64) float64 {
+	return linearPlace(math.Log(v), math.Log(low), math.Log(high), from, to)
 }
 
 // SVG returns the drawing.
@@ -70,13 +79,20 @@ func (c *chart) SVG() template.HTML {
 	c.findRange()
 	var b strings.Builder
 	fmt.Fprintf(&b, `<svg viewBox="0 0 %g %g" role="img" aria-label="%s">`, chartWidth, chartHeight, html.EscapeString(c.Title))
-	for _, y := range logTicks(c.yRange[0], c.yRange[1]) {
+	ticks, xTicks := evenTicks, c.xs
+	if c.logY {
+		ticks = logTicks
+	}
+	if c.linearX {
+		xTicks = slices.DeleteFunc(evenTicks(c.xs[0], c.xs[len(c.xs)-1]), func(x float64) bool { return x != math.Trunc(x) })
+	}
+	for _, y := range ticks(c.yRange[0], c.yRange[1]) {
 		at := c.y(y)
 		fmt.Fprintf(&b, `<line class="grid" x1="%g" x2="%g" y1="%.1f" y2="%.1f"/><text class="end" x="%g" y="%.1f">%s</text>`,
 			chartLeft, chartRight, at, at, chartLeft-8, at+4, html.EscapeString(c.yText(y)))
 	}
 	taken := 0.0 // the right edge of the last label
-	for _, x := range c.xs {
+	for _, x := range xTicks {
 		half := float64(len(c.xText(x))) * letterWidth / 2
 		if c.x(x)-half < taken+letterWidth/2 {
 			continue
@@ -113,22 +129,32 @@ func (c *chart) findRange() {
 	c.xs, c.yRange = nil, [2]float64{math.Inf(1), 0}
 	for _, l := range c.lines {
 		for _, p := range l.points {
-			if !slices.Contains(c.xs, p.x) {
-				c.xs = append(c.xs, p.x)
-			}
+			c.xs = append(c.xs, p.x)
 			c.yRange[0], c.yRange[1] = min(c.yRange[0], p.low), max(c.yRange[1], p.high)
 		}
 	}
 	slices.Sort(c.xs)
+	c.xs = slices.Compact(c.xs)
 	c.yRange[0], c.yRange[1] = c.yRange[0]/1.15, c.yRange[1]*1.15
+	if !c.logY {
+		c.yRange = [2]float64{0, cmp.Or(c.yRange[1], 1)}
+	}
 }
 
 func (c *chart) x(v float64) float64 {
-	return logPlace(v, c.xs[0], c.xs[len(c.xs)-1], chartLeft+16, chartRight-16)
+	place := logPlace
+	if c.linearX {
+		place = linearPlace
+	}
+	return place(v, c.xs[0], c.xs[len(c.xs)-1], chartLeft+16, chartRight-16)
 }
 
 func (c *chart) y(v float64) float64 {
-	return logPlace(v, c.yRange[0], c.yRange[1], chartBottom, chartTop)
+	place := linearPlace
+	if c.logY {
+		place = logPlace
+	}
+	return place(v, c.yRange[0], c.yRange[1], chartBottom, chartTop)
 }
 
 // logTicks returns round numbers between two others, at most ticksMax.
@@ -152,7 +178,7 @@ func logTicks(low, high float64) (ticks []float64) {
 	return ticks
 }
 
-// evenTicks returns round numbers at equal distances, for a range that is too narrow for logTicks.
+// evenTicks returns round numbers at equal distances.
 func evenTicks(low, high float64) (ticks []float64) {
 	power := math.Pow(10, math.Floor(math.Log10((high-low)/ticksMax)))
 	for _, multiple := range []float64{1, 2, 5, 10} {
@@ -201,6 +227,9 @@ func (c *chart) drawLine(b *strings.Builder, i int, label float64) {
 	}
 	b.WriteString(`"/>`)
 	for _, p := range l.points {
+		if c.linearX {
+			break
+		}
 		x := c.x(p.x)
 		fmt.Fprintf(b, `<line class="spread" x1="%.1f" x2="%.1f" y1="%.1f" y2="%.1f"/>`, x, x, c.y(p.low), c.y(p.high))
 		fmt.Fprintf(b, `<path class="marker" d="%s"><title>%s, %s: %s</title></path>`, marker(i, x, c.y(p.y)),

@@ -9,7 +9,6 @@ import (
 	"io"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/oncelog/oncelog/internal/basics/text"
 )
@@ -113,19 +112,17 @@ type Comparison struct {
 	OnlyB       []string
 	Notes       []string       // differences of the machines or programs, which may be intended
 	Options     []OptionChange // in which any of the compared results differ
+	Machines    []OptionChange // in which the processors, the systems or the drives differ
 }
 
 // Compare compares b with a: the main figure of each result, its p99 latency, and its counted costs.
-// The runs may differ in options, which the Comparison names. Compare returns ErrNotComparable, with
-// all reasons, if the reports are from different machines or have no result in common.
+// The runs may differ in options and in their machines, which the Comparison names. Compare returns
+// ErrNotComparable if the reports have no result in common.
 func Compare(a, b *Report) (*Comparison, error) {
-	if reasons := incomparable(&a.Machine, &b.Machine); len(reasons) > 0 {
-		if (a.Profile == ServerProfile) != (b.Profile == ServerProfile) { // Such a report describes no disk.
-			reasons = []string{"only one of them measures a running broker"}
-		}
-		return nil, fmt.Errorf("%w: %s", ErrNotComparable, strings.Join(reasons, "; "))
+	if (a.Profile == ServerProfile) != (b.Profile == ServerProfile) {
+		return nil, fmt.Errorf("%w: only one of them measures a running broker", ErrNotComparable)
 	}
-	c := &Comparison{Notes: notes(a, b)}
+	c := &Comparison{Notes: notes(a, b), Machines: machineChanges(&a.Machine, &b.Machine)}
 	partners := partnersOf(a, b)
 	for i, partner := range partners {
 		one := &a.Results[i]
@@ -148,8 +145,11 @@ func Compare(a, b *Report) (*Comparison, error) {
 	if len(c.Differences) == 0 {
 		return nil, fmt.Errorf("%w: no workload is in both: A has %s; B has %s", ErrNotComparable, workloadsText(a), workloadsText(b))
 	}
-	discountDrift(c.Differences)
 	c.Options = summarizeOptions(c.Differences)
+	if len(c.Machines) > 0 { // A change of the references is then the result, and no drift.
+		return c, nil
+	}
+	discountDrift(c.Differences)
 	if slices.ContainsFunc(c.Differences, showsDrift) {
 		c.Notes = append(c.Notes, "a reference program changed too, so the machine may have caused the other changes")
 	}
@@ -187,11 +187,11 @@ func replicaChange(a, b *Report) []OptionChange {
 // key identifies a result within its report.
 func (r *Result) key() string { return r.Name + " " + r.Side }
 
-// incomparable lists the properties that differ but must be equal.
-func incomparable(a, b *Machine) (reasons []string) {
+// machineChanges returns the properties in which two machines differ.
+func machineChanges(a, b *Machine) (changes []OptionChange) {
 	differ := func(what string, a, b any) {
 		if a != b {
-			reasons = append(reasons, fmt.Sprintf("%s: %s and %s", what, cmp.Or(fmt.Sprint(a), "unknown"), cmp.Or(fmt.Sprint(b), "unknown")))
+			changes = append(changes, OptionChange{Name: what, A: cmp.Or(fmt.Sprint(a), "unknown"), B: cmp.Or(fmt.Sprint(b), "unknown")})
 		}
 	}
 	differ("CPU", a.CPU, b.CPU)
@@ -203,7 +203,7 @@ func incomparable(a, b *Machine) (reasons []string) {
 	differ("device", a.Device, b.Device)
 	differ("model of the device", a.Model, b.Model)
 	differ("write cache", a.WriteCache, b.WriteCache)
-	return reasons
+	return changes
 }
 
 // flushDrift is the factor between the flush times of two reports above which notes

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"math"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -119,18 +120,10 @@ func TestCompareRefuses(t *testing.T) {
 		change func(r *Report)
 		want   string
 	}{
-		{"another CPU", func(r *Report) { r.Machine.CPU = "Y" }, "CPU: X and Y"},
-		{"fewer cores", func(r *Report) { r.Machine.Cores = 1 }, "cores: 2 and 1"},
-		{"GOMAXPROCS", func(r *Report) { r.Machine.GOMAXPROCS = 1 }, "GOMAXPROCS: 2 and 1"},
-		{"architecture", func(r *Report) { r.Machine.Arch = "arm64" }, "architecture: amd64 and arm64"},
-		{"file system", func(r *Report) { r.Machine.FileSystem = "xfs" }, "file system: ext4 and xfs"},
-		{"device", func(r *Report) { r.Machine.Device = "nvme0n1" }, "device: vda and nvme0n1"},
-		{"two reasons", func(r *Report) { r.Machine.Device, r.Machine.CPU = "sda", "Z" }, "CPU: X and Z; device: vda and sda"},
 		{"nothing in common", func(r *Report) { r.Results[0].Name = "read" }, "no workload is in both"},
 		{"what each has", func(r *Report) { r.Results[0].Name = "read" }, "; B has read"},
 		{"no results", func(r *Report) { r.Results = nil }, "; B has no results"},
 		{"a series", func(r *Report) { r.Results = []Result{{Name: "read"}, {Name: "read"}, {Name: "txn"}} }, "; B has read and 1 more"},
-		{"unknown CPU", func(r *Report) { r.Machine.CPU = "" }, "CPU: X and unknown"},
 		{"a broker", func(r *Report) { r.Profile, r.Machine = ServerProfile, Machine{} }, "only one of them measures a running broker"},
 		{"another side", func(r *Report) { r.Results[0].Side = "floor" }, "no workload is in both"},
 		{"another unit", func(r *Report) { r.Results[0].Metric = MetricOps }, "in MB/s and in ops/s"},
@@ -143,6 +136,24 @@ func TestCompareRefuses(t *testing.T) {
 				t.Errorf("error %v, want %q", err, c.want)
 			}
 		})
+	}
+}
+
+// On another machine the reference changes too, which must not hide the change of the engine.
+func TestCompare_NamesTheMachines(t *testing.T) {
+	a, b := reportOf(100, 101, 102, 103, 104), reportOf(130, 131, 132, 133, 134)
+	for _, r := range []*Report{a, b} {
+		r.Results = append(r.Results, r.Results[0])
+		r.Results[1].Side = "raw flush"
+	}
+	b.Machine.CPU, b.Machine.Cores, b.Machine.FileSystem, b.Machine.Device = "", 64, "xfs", "nvme0n1"
+	c, err := Compare(a, b)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := []OptionChange{{"CPU", "X", "unknown"}, {"cores", "2", "64"}, {"file system", "ext4", "xfs"}, {"device", "vda", "nvme0n1"}}
+	if !slices.Equal(c.Machines, want) || c.Differences[0].Verdict != Better || len(c.Notes) > 0 {
+		t.Errorf("got %+v", c)
 	}
 }
 

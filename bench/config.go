@@ -9,6 +9,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/measure/changelog"
+	"github.com/oncelog/oncelog/internal/measure/timeline"
 )
 
 // Workload is a kind of work that Run measures.
@@ -25,11 +26,12 @@ const (
 	Recovery Workload = "recovery" // open after kill -9 and after power loss
 	Limits   Workload = "limits"   // measure the machine without the engine, and with it
 
+	Pipeline   Workload = "pipeline"   // read records, and write them on in transactions with their offsets
 	Compaction Workload = "compaction" // compact a changelog with transactions and tombstones
 )
 
 // workloads lists all workloads.
-var workloads = []Workload{Append, Read, Dedup, Txn, Offsets, Aborted, Recovery, Limits, Compaction}
+var workloads = []Workload{Append, Read, Dedup, Txn, Offsets, Aborted, Recovery, Limits, Compaction, Pipeline}
 
 // ProducerKind is the kind of producer that appends.
 type ProducerKind string
@@ -84,6 +86,9 @@ type Config struct {
 	SegmentBytes    int64        `json:"segment_bytes"`     // 0: 64 MiB
 	Direct          bool         `json:"direct"`            // the store has no mapped write buffer and no journal
 
+	// ParallelJournal is oncelog.Options.ParallelJournal.
+	ParallelJournal *bool `json:"parallel_journal,omitempty"`
+
 	// Call is for append.
 	Call Call `json:"call,omitempty"`
 	// Rate is the number of appends per second, over all writers; 0: closed loop.
@@ -105,6 +110,8 @@ type Config struct {
 	WithOffsets bool    `json:"with_offsets,omitempty"` // txn: each transaction commits the offset of a group
 	AbortShare  float64 `json:"abort_share,omitempty"`  // txn: share of transactions that are aborted, 0 to 1
 	Groups      int     `json:"groups,omitempty"`       // offsets: groups, which commit for all partitions; 0: 1
+
+	// A pipeline has records of 100 bytes, and RecordsPerBatch in each transaction, which is 500 unless it is set.
 
 	// Compaction has records of 100 bytes, 100 in a batch, and 3 rounds, unless they are set.
 	Records int `json:"records,omitempty"` // compaction: of the changelog; 0: 10 million
@@ -133,9 +140,17 @@ type Config struct {
 
 	FS       oncelog.FS   `json:"-"` // of the store; nil: the machine's. References always use the machine's
 	Progress func(string) `json:"-"` // called before each round; may be nil. It must not block
+	// EachSecond is called after each second of a Result's Timeline; may be nil. It must not block.
+	EachSecond func(Second) `json:"-"`
 
-	pace pace
+	pace  pace
+	meter *timeline.Meter // set during the rounds of the side that has a timeline
+	isRun bool            // Run measures operations, so a long run has a timeline
 }
+
+// Second has the figures of one second of a long run: its Number from 1, its Rate in operations per second, its
+// throughput in MBps, and its P99 latency in µs, which is 0 if no operation was timed.
+type Second = timeline.Second
 
 // ErrInvalidConfig: the configuration is not valid. The text says what to change.
 var ErrInvalidConfig = errors.New("bench: invalid configuration")
@@ -166,6 +181,10 @@ func (c Config) withDefaults() Config {
 		setDefault(&c.RecordsPerBatch, measured.RecordsPerBatch)
 		setDefault(&c.Records, 10_000_000)
 		setDefault(&c.Rounds, 3)
+	}
+	if c.Workload == Pipeline {
+		setDefault(&c.RecordBytes, 100)
+		setDefault(&c.RecordsPerBatch, min(max(recordBytesMax/c.RecordBytes, 1), 500))
 	}
 	setDefault(&c.RecordBytes, 1<<10)
 	setDefault(&c.RecordsPerBatch, 1)
@@ -204,7 +223,7 @@ func (c Config) withDefaults() Config {
 // alwaysTimed reports whether the latency of each operation is measured even without Timed.
 func (c *Config) alwaysTimed() bool {
 	flushes := c.Level == "fsync" && c.Workload != Compaction
-	return flushes || c.Rate > 0 || c.Workload == Txn || c.Workload == Offsets
+	return flushes || c.Rate > 0 || c.Workload == Txn || c.Workload == Offsets || c.Workload == Pipeline
 }
 
 // compresses reports whether the workload appends compressed batches.
@@ -274,6 +293,10 @@ func (c *Config) validateKinds() error {
 		return fmt.Errorf("%w: a call is for append, and %s without a rate", ErrInvalidConfig, CallAll)
 	case c.Files != Written && c.Files != Fresh:
 		return fmt.Errorf("%w: file state %q is unknown, want %s or %s", ErrInvalidConfig, c.Files, Written, Fresh)
+	case c.Files == Fresh && c.Workload == Pipeline:
+		return fmt.Errorf("%w: a pipeline keeps its store, which has its input", ErrInvalidConfig)
+	case c.ParallelJournal != nil && (c.Direct || c.Workload == Compaction):
+		return fmt.Errorf("%w: the parallel journal is no choice with direct writes, or for compaction", ErrInvalidConfig)
 	case c.Cache != Warm && c.Cache != Cold:
 		return fmt.Errorf("%w: cache state %q is unknown, want %s or %s", ErrInvalidConfig, c.Cache, Warm, Cold)
 	case c.Cache == Cold && c.Workload != Read:
@@ -326,6 +349,9 @@ func (c *Config) name() string {
 	if c.Direct {
 		n += "/direct"
 	}
+	if c.ParallelJournal != nil {
+		n += "/parallel-journal=" + onOrOff(*c.ParallelJournal)
+	}
 	if c.Written > 0 {
 		n += fmt.Sprintf("/written=%d", c.Written)
 	}
@@ -360,6 +386,13 @@ func (c *Config) name() string {
 		n += fmt.Sprintf("/transactions=%d/long=%t", c.Transactions, c.Long)
 	}
 	return n
+}
+
+func onOrOff(on bool) string {
+	if on {
+		return "on"
+	}
+	return "off"
 }
 
 // SizeText formats a number of bytes: in KiB, MiB or GiB if it is a multiple of that

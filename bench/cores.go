@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"runtime"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/partition/wal"
 )
 
 // coresGroup is the id of the group that measures how throughput grows with the cores.
@@ -45,6 +47,13 @@ func coreTrials(s *scale) []trial {
 			sides := func(c *Config, dir string) ([]namedSide, []goal) { return coreSides(c, dir, cores) }
 			trials = append(trials, trial{config: c, sides: sides, needs: coreNeeds})
 		}
+		if runtime.GOMAXPROCS(0) >= wal.ManyCoresMin {
+			needs := func(c *Config) Estimate {
+				one := coreNeeds(c)
+				return Estimate{Disk: 2 * one.Disk, Time: 2 * one.Time}
+			}
+			trials = append(trials, trial{config: c, sides: parallelSides, needs: needs, needsJournal: true})
+		}
 	}
 	return trials
 }
@@ -80,4 +89,38 @@ func coreSides(c *Config, dir string, cores int) ([]namedSide, []goal) {
 		what:   fmt.Sprintf("%s, %s, %s", recordsText(c.RecordBytes), counted(c.Writers, "writer"), counted(cores, "core")),
 		metric: MetricMBps, reference: rawDriveSide, bound: bound{none: true}, diagnose: diagnose,
 	}}
+}
+
+const serialJournalSide = "parallel journal off"
+
+// parallelSides returns the engine on all cores, with the parallel journal turned on and turned off.
+func parallelSides(c *Config, dir string) ([]namedSide, []goal) {
+	c.Timed = false
+	size, cores := SizeText(int64(c.RecordBytes)), runtime.GOMAXPROCS(0)
+	params := fmt.Sprintf("%s/parallel-journal/size=%s/writers=%d/partitions=%d", coresGroup, size, c.Writers, c.Partitions)
+	side := func(name string, parallel bool) namedSide {
+		own := *c
+		own.ParallelJournal = &parallel
+		load := &coreLoad{engine: newEngine(&own, filepath.Join(dir, onOrOff(parallel))), cores: cores}
+		return namedSide{name: name, params: params, metric: MetricMBps, side: load}
+	}
+	return []namedSide{side("engine", true), side(serialJournalSide, false)}, []goal{{
+		id:     fmt.Sprintf("%s/parallel-journal/%s", coresGroup, size),
+		what:   fmt.Sprintf("%s, %s, parallel journal on", recordsText(c.RecordBytes), counted(c.Writers, "writer")),
+		metric: MetricMBps, reference: serialJournalSide, baseline: "the parallel journal off", bound: bound{none: true}, advise: adviseParallel,
+	}}
+}
+
+// adviseParallel says which journal is faster, given the rates of the rounds with the parallel one on and off.
+func adviseParallel(on, off []float64) string {
+	const choice = "set oncelog.journal.parallel=false, or Options.ParallelJournal to new(false)."
+	switch d := judge(MetricMBps, off, on); d.Verdict {
+	case Better:
+		return fmt.Sprintf("The parallel journal is %.0f%% faster, and is the default on this machine. To turn it off, %s", 100*d.Change, choice)
+	case Worse:
+		return fmt.Sprintf("The parallel journal is %.0f%% slower. To turn it off, %s", -100*d.Change, choice)
+	case Same:
+		return "Both are equally fast, so keep the default. To turn the parallel journal off, " + choice
+	}
+	return "These rounds cannot show which is faster, so measure again with --rounds 9. To turn the parallel journal off, " + choice
 }

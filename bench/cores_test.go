@@ -72,6 +72,37 @@ func TestSuite_Cores(t *testing.T) {
 	}
 }
 
+func TestParallelSides(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(7))
+	isParallel := func(t trial) bool { return t.needsJournal }
+	if trials := coreTrials(new(scales[Quick])); slices.ContainsFunc(trials, isParallel) {
+		t.Error("seven cores compare the two journals")
+	}
+	runtime.GOMAXPROCS(8)
+	trials, err := SuiteConfig{Only: []string{"cores"}, Base: Config{Rounds: 1, Length: time.Millisecond, Bytes: 1 << 20}}.trials()
+	if err != nil {
+		t.Fatal(err)
+	}
+	both := &trials[slices.IndexFunc(trials, isParallel)]
+	both.config.Writers, both.config.Partitions, both.config.Warmup = 4, 1, 1
+	sides, _ := both.sides(&both.config, t.TempDir())
+	for i, want := range []bool{true, false} {
+		if got := *sides[i].side.(*coreLoad).engine.config.ParallelJournal; got != want {
+			t.Errorf("the side %q has %v", sides[i].name, got)
+		}
+	}
+	var r Report
+	if err := r.trial(t.Context(), workspace(t), both); err != nil || r.Rows[0].Reference == nil || !strings.Contains(r.Rows[0].Advice, "cannot show") {
+		t.Errorf("got %+v and %v", r.Rows, err)
+	}
+	slow, fast := []float64{100, 101, 102}, []float64{150, 151.5, 153}
+	for want, got := range map[string]string{"50% faster": adviseParallel(fast, slow), "33% slower": adviseParallel(slow, fast), "equally fast": adviseParallel(slow, slow)} {
+		if !strings.Contains(got, want) || !strings.Contains(got, "oncelog.journal.parallel=false") {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
 // coreReport returns a made-up report of a server on which the flusher becomes the limit.
 func coreReport() *Report {
 	r := &Report{Profile: string(NVMe)}

@@ -75,7 +75,7 @@ func (e *engine) reopen(ctx context.Context) (err error) {
 	pprof.Do(ctx, pprof.Labels("stage", stageEngine), func(context.Context) {
 		e.store, err = oncelog.Open(e.dir, oncelog.Options{
 			Durability: e.config.durability(), SegmentBytes: e.config.SegmentBytes, Direct: e.config.Direct, FS: e.config.FS,
-			BacklogBytesMax: e.config.BacklogBytes, Pread: e.pread,
+			BacklogBytesMax: e.config.BacklogBytes, Pread: e.pread, ParallelJournal: e.config.ParallelJournal,
 		})
 	})
 	return err

@@ -32,6 +32,8 @@ type goal struct {
 	bound     bound
 	note      string
 	diagnose  func(all []series) *Bottleneck // may be nil
+	// advise returns Row.Advice for the rounds; may be nil.
+	advise func(measured, reference []float64) string
 }
 
 func (g *goal) text() string {
@@ -68,6 +70,9 @@ func (g *goal) row(all []series, interrupted bool) Row {
 	r.Measured = &m
 	if g.diagnose != nil {
 		r.Bottleneck = g.diagnose(all)
+	}
+	if g.advise != nil {
+		r.Advice = g.advise(measured, reference)
 	}
 	g.explain(&r, measured, reference, othersDuring(all))
 	of := spreadOf(measured)

@@ -13,6 +13,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/measure/timeline"
 )
 
 // writer identifies a writer and the partition that it appends to.
@@ -137,7 +138,7 @@ func (l *load) run(ctx context.Context, length time.Duration) (sample, error) {
 			})
 		})
 	}
-	running.Wait()
+	l.config.meter.During(running.Wait)
 	err := context.Cause(ctx)
 	stop()
 	return sumUp(workers), err
@@ -209,6 +210,9 @@ type worker struct {
 
 	calls calls
 
+	meter                    *timeline.Meter
+	countedOps, countedBytes int64 // what the meter has got
+
 	ops, bytes   int64
 	compressed   int64 // what bytes are after compression; 0: there is no compression
 	began, ended time.Time
@@ -220,7 +224,7 @@ type worker struct {
 func newWorkers(c *Config, timed bool) []worker {
 	workers := make([]worker, c.Writers)
 	for i := range workers {
-		workers[i] = worker{index: i, bytesMax: c.Bytes / int64(c.Writers)}
+		workers[i] = worker{index: i, bytesMax: c.Bytes / int64(c.Writers), meter: c.meter}
 		if timed {
 			workers[i].latency = newHistogram()
 		}
@@ -265,6 +269,27 @@ func (w *worker) took(from *source, b batch.Batch) {
 	w.compressed += int64(len(b))
 }
 
+// count gives the meter the operations since the last call, and a latency unless that is 0.
+func (w *worker) count(latency time.Duration) {
+	w.meter.Add(w.index, w.ops-w.countedOps, w.bytes-w.countedBytes, latency)
+	w.countedOps, w.countedBytes = w.ops, w.bytes
+}
+
+// sampleEvery is how many appends of a closed loop share one latency in a timeline. It is a prime, so that the samples
+// fall on all places of a chunk.
+const sampleEvery = 61
+
+// sendCounted is send for a closed loop. It reads the clock only for the samples of a timeline.
+func (w *worker) sendCounted(ctx context.Context, from *source, to writer) error {
+	if w.meter == nil || w.ops-w.countedOps < sampleEvery {
+		return w.send(ctx, from, to)
+	}
+	start := time.Now()
+	err := w.send(ctx, from, to)
+	w.count(time.Since(start))
+	return err
+}
+
 // closedLoop appends in chunks and measures the time of each chunk.
 func (w *worker) closedLoop(ctx context.Context) error {
 	size := int64(chunkBytes)
@@ -278,7 +303,7 @@ func (w *worker) closedLoop(ctx context.Context) error {
 		}
 		start := time.Now()
 		for source.left() > 0 {
-			if err := w.send(ctx, source, to); err != nil {
+			if err := w.sendCounted(ctx, source, to); err != nil {
 				return err
 			}
 		}
@@ -308,6 +333,7 @@ func (w *worker) timedLoop(ctx context.Context) error {
 		}
 		latency := time.Since(start)
 		record(w.latency, latency)
+		w.count(latency)
 		w.active += latency
 	}
 	return nil
@@ -327,7 +353,9 @@ func (w *worker) openLoop(ctx context.Context, start time.Time) error {
 		if err := w.send(ctx, source, to); err != nil {
 			return err
 		}
-		record(w.latency, time.Since(due))
+		latency := time.Since(due)
+		record(w.latency, latency)
+		w.count(latency)
 		due = due.Add(interval)
 	}
 	w.active = max(time.Since(start), w.deadline.Sub(start))

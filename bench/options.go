@@ -140,7 +140,7 @@ func partnersOf(a, b *Report) []int {
 	return partners
 }
 
-// OptionChange is an option that has different values in two runs.
+// OptionChange is an option, or a property of the machine, that has different values in two runs.
 type OptionChange struct {
 	Name string `json:"name"` // of its flag, such as writers
 	A    string `json:"a"`

@@ -51,6 +51,7 @@ func (p *Page) WriteHTML(w io.Writer) error {
 	}
 	view.Charts = chartsOf(all)
 	view.Cores = coreCharts(p.Report)
+	view.OverTime, view.Percentiles = timeCharts(p.Report), percentileCharts(p.Report)
 	if p.Before != nil {
 		c, err := Compare(p.Before, p.Report)
 		if err != nil {
@@ -64,17 +65,19 @@ func (p *Page) WriteHTML(w io.Writer) error {
 // pageView is what the template shows.
 type pageView struct {
 	*Page
-	Machine    []fact
-	Busy       bool
-	Others     float64
-	Headlines  []headline
-	Sections   []section
-	Series     []chart
-	Charts     []chart
-	Cores      []chart
-	Latencies  []latencyGroup
-	Results    []Result
-	Compressed bool // some results are of compressed batches
+	Machine     []fact
+	Busy        bool
+	Others      float64
+	Headlines   []headline
+	Sections    []section
+	Series      []chart
+	Charts      []chart
+	Cores       []chart
+	OverTime    []chart
+	Percentiles []chart
+	Latencies   []latencyGroup
+	Results     []Result
+	Compressed  bool // some results are of compressed batches
 
 	Comparison *Comparison
 	Compared   bool
@@ -161,7 +164,7 @@ func (m Metric) Text(v float64) string {
 		return digits(v)
 	case m == MetricOps || m == MetricRecords:
 		return thousands(v) + "/s"
-	case m == MetricMBps:
+	case m == MetricMBps || m == unitMBpsProcessor:
 		return thousands(v) + " MB/s"
 	}
 	return figureText(m, v)

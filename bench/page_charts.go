@@ -21,6 +21,7 @@ var sideTexts = map[string]string{
 	"raw group commit": "bare write and flush", // that writers share
 	"raw write":        "bare write",
 	rawDriveSide:       "bare drive",
+	rawPipelineSide:    "bare pipeline",
 }
 
 func sideText(side string) string { return cmp.Or(sideTexts[side], side) }
@@ -37,6 +38,9 @@ func whoText(r *Result) string {
 	return sideText(r.Side)
 }
 
+// workloadTexts name the workloads whose own name is no word for them.
+var workloadTexts = map[Workload]string{Txn: "transactions", Dedup: "deduplication", Offsets: "offset commits", Aborted: "reads after aborts"}
+
 // describe returns what a result is about, in words.
 func describe(name string, c *Config) string {
 	if strings.Contains(name, " ") { // no name of a benchmark, but words already
@@ -49,23 +53,32 @@ func describe(name string, c *Config) string {
 	if level == levelMemory { // beside others at that level
 		level = "os"
 	}
-	words := []string{fmt.Sprintf("%s with %s durability", c.Workload, level), counted(max(c.Writers, 1), "writer")}
+	workers, batch := "writer", "batch"
+	switch c.Workload {
+	case Read, Aborted:
+		workers = "reader"
+	case Pipeline:
+		workers, batch = "loop", "transaction"
+	}
+	words := []string{fmt.Sprintf("%s with %s durability", cmp.Or(workloadTexts[c.Workload], string(c.Workload)), level), counted(max(c.Writers, 1), workers)}
 	add := func(when bool, text string) {
 		if when {
 			words = append(words, text)
 		}
 	}
 	add(c.Partitions > 1, counted(c.Partitions, "partition"))
-	add(c.RecordBytes > 0, SizeText(int64(c.RecordBytes)))
-	add(c.RecordsPerBatch > 1, fmt.Sprintf("%d records per batch", c.RecordsPerBatch))
+	add(c.RecordBytes > 0 && c.Workload != Offsets, recordsText(c.RecordBytes))
+	add(c.RecordsPerBatch > 1, fmt.Sprintf("%d records per %s", c.RecordsPerBatch, batch))
 	add(c.Call == CallAll, "16 batches per call")
 	add(c.Call == CallDraft, "built in place")
 	add(c.Burst > 0, "in bursts")
 	add(c.Rate > 0, fmt.Sprintf("%g per second", c.Rate))
 	add(c.FlushEvery > 0, "flushes every "+c.FlushEvery.String())
-	add(c.Timed && level == "os", "timed")
+	add(c.Timed && level == "os" && c.Workload == Append, "timed")
 	add(c.WithOffsets, "with offsets")
 	add(c.Direct, "direct")
+	add(c.ParallelJournal != nil, "parallel journal "+onOrOff(c.ParallelJournal != nil && *c.ParallelJournal))
+	add(c.AbortShare > 0, fmt.Sprintf("%.3g%% aborted", 100*c.AbortShare))
 	add(c.Files == Fresh, "new files")
 	add(c.Producer == Plain && !strings.HasPrefix(name, "peers/"), "no producer id")
 	add(c.Workload == Dedup, counted(c.Producers, "producer"))

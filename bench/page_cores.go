@@ -61,5 +61,5 @@ func useByCores(rows []*Row) chart {
 }
 
 func corePoint(row *Row, y float64) chartPoint {
-	return chartPoint{x: float64(row.Bottleneck.Cores), y: y, low: y, high: y}
+	return pointAt(float64(row.Bottleneck.Cores), y)
 }

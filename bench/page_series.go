@@ -14,14 +14,22 @@ type seriesResult struct {
 	options options
 }
 
-// seriesCharts returns the charts of a report in which one kind of work ran with several values of an
-// option. It returns none for a suite, whose trials are no series.
+// seriesCharts returns the charts of a report in which one kind of work ran with several values of an option.
 func seriesCharts(r *Report) (charts []chart) {
-	if r.Profile != "" && r.Profile != ServerProfile {
-		return nil
+	works, byWork := resultsByWork(r)
+	for _, work := range works {
+		charts = append(charts, chartsOfWork(work, byWork[work])...)
 	}
-	var works []string
-	byWork := map[string][]seriesResult{}
+	return finishCharts(charts)
+}
+
+// resultsByWork returns the kinds of work in a report, and the results of each. It returns none for a suite, whose trials
+// are no series.
+func resultsByWork(r *Report) (works []string, byWork map[string][]seriesResult) {
+	if r.Profile != "" && r.Profile != ServerProfile {
+		return nil, nil
+	}
+	byWork = map[string][]seriesResult{}
 	metrics := map[string]Metric{}
 	for i := range r.Results {
 		one := &r.Results[i]
@@ -36,10 +44,15 @@ func seriesCharts(r *Report) (charts []chart) {
 		}
 		byWork[work] = append(byWork[work], seriesResult{one, found})
 	}
-	for _, work := range works {
-		charts = append(charts, chartsOfWork(work, byWork[work])...)
+	return works, byWork
+}
+
+// mainSideOf returns the side that the other ones are compared with.
+func mainSideOf(results []seriesResult) string {
+	if slices.ContainsFunc(results, func(r seriesResult) bool { return r.Side == "engine" }) {
+		return "engine"
 	}
-	return finishCharts(charts)
+	return results[0].Side
 }
 
 // chartsOfWork returns the charts for the throughput and the latencies of one kind of work.
@@ -143,10 +156,8 @@ func seriesChart(results []seriesResult, varied []string, figure func(r *Result)
 	if metric == MetricRecords {
 		c.yText = func(v float64) string { return figureText(MetricOps, v) }
 	}
-	mainSide := results[0].Side
-	if slices.ContainsFunc(results, func(r seriesResult) bool { return r.Side == "engine" }) {
-		mainSide = "engine"
-	}
+	c.logY = !metric.moreIsBetter()
+	mainSide := mainSideOf(results)
 	for _, r := range results {
 		_, samples := figure(r.Result)
 		s, line := spreadOf(samples), r.Who()

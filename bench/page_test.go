@@ -126,8 +126,13 @@ func TestPage_Compare(t *testing.T) {
 		t.Errorf("%d better, %d within the noise", strings.Count(changed, "▲ better"), strings.Count(rest, "= within the noise"))
 	}
 	before.Machine.CPU = "another"
+	if page := string(pageOf(t, &Page{Report: after, Before: before})); !strings.Contains(page, "The machines differ in CPU: another in A") ||
+		!strings.Contains(page, "A and B are separate runs") {
+		t.Error("the page does not say how the runs differ")
+	}
+	before.Profile = ServerProfile
 	if err := (&Page{Report: after, Before: before}).WriteHTML(io.Discard); !errors.Is(err, ErrNotComparable) {
-		t.Errorf("results of two machines: %v", err)
+		t.Errorf("results of the engine and of a broker: %v", err)
 	}
 }
 

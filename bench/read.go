@@ -48,7 +48,7 @@ func (r *reading) read(ctx context.Context, length time.Duration) (sample, error
 			})
 		})
 	}
-	running.Wait()
+	r.config.meter.During(running.Wait)
 	sum := sample{elapsed: time.Since(start)}
 	for _, s := range samples {
 		sum.ops, sum.bytes = sum.ops+s.ops, sum.bytes+s.bytes
@@ -138,10 +138,11 @@ func (r *engineRead) close() error { return r.engine.close() }
 
 // pass fetches a partition from its first offset to its high watermark, in place and with the
 // checksums verified.
-func (r *engineRead) pass(ctx context.Context, _, partition int, until time.Time) (ops, bytes int64, err error) {
+func (r *engineRead) pass(ctx context.Context, reader, partition int, until time.Time) (ops, bytes int64, err error) {
 	request := []oncelog.FetchRequest{{TopicPartition: r.engine.partitions[partition], BytesMax: readBytes}}
 	o := oncelog.FetchOptions{InPlace: true}
 	for ops == 0 || r.config.Cache == Cold || time.Now().Before(until) {
+		began := time.Now()
 		results, err := r.engine.store.Fetch(ctx, request, o)
 		if err != nil {
 			return ops, bytes, err
@@ -156,6 +157,7 @@ func (r *engineRead) pass(ctx context.Context, _, partition int, until time.Time
 		if n == 0 {
 			return ops, bytes, nil
 		}
+		r.config.meter.Add(reader, 1, int64(n), time.Since(began))
 		ops, bytes, request[0].Offset = ops+1, bytes+int64(n), next
 	}
 	return ops, bytes, nil

@@ -13,6 +13,7 @@ var limitTexts = map[string]string{
 	"raw flush":             "a program that only writes the bytes to one file and flushes it",
 	"raw group commit":      "a program whose writers only share the writes and flushes of one file",
 	rawDriveSide:            "a program that only writes and flushes large blocks, eight at a time",
+	rawPipelineSide:         "a program that only checks, decodes, encodes and writes the same batches",
 	"scan and rewrite":      rewriteText,
 	"cold scan and rewrite": rewriteText,
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/measure/stats"
+	"github.com/oncelog/oncelog/internal/measure/timeline"
 )
 
 // Format is the version of a Report as JSON.
@@ -73,6 +74,11 @@ type Result struct {
 	// benchmarks. Only Scale measures them.
 	Costs       map[Metric][]float64 `json:"costs,omitempty"`
 	Interrupted bool                 `json:"interrupted"`
+
+	// These two are for a page, and are not saved. Timeline has each second of the engine's rounds, if Run has planned
+	// at least ten seconds for them. Percentiles has the latency in µs by percentile, over all rounds.
+	Timeline    []Second            `json:"-"`
+	Percentiles map[float64]float64 `json:"-"`
 }
 
 // Cost returns the median of one of the Costs, for each operation.
@@ -83,6 +89,8 @@ func (r *Result) Cost(m Metric) float64 { return stats.Median(r.Costs[m]) }
 func (r *Result) rates() (Metric, []float64) {
 	metric, records := MetricOps, 1
 	switch {
+	case r.Config.Workload == Pipeline:
+		return MetricRecords, r.Samples
 	case r.Config.Workload == Append:
 		metric, records = MetricRecords, max(r.Config.RecordsPerBatch, 1)
 	case r.Side == "broker" && r.Metric != MetricOps: // Its operations are records.
@@ -124,6 +132,8 @@ type Row struct {
 	Noisy bool `json:"noisy,omitempty"`
 	// Bottleneck is what limits the throughput. Only the rows of the suite's group "cores" have one.
 	Bottleneck *Bottleneck `json:"bottleneck,omitempty"`
+	// Advice says which setting to choose. Only the rows that compare two settings have it.
+	Advice string `json:"advice,omitempty"`
 }
 
 // add adds a result for each series that has samples.
@@ -135,7 +145,7 @@ func (r *Report) add(c *Config, all []series, interrupted bool) {
 		}
 		result := Result{
 			Name: s.params, Side: s.name, Config: *c, Rounds: len(s.samples), Metric: s.metric,
-			Samples: s.values(s.metric), Seconds: s.values(MetricSeconds), Interrupted: interrupted,
+			Samples: s.values(s.metric), Seconds: s.values(MetricSeconds), Interrupted: interrupted, Timeline: s.meter.Seconds(),
 		}
 		result.Measured = spreadOf(result.Samples)
 		for _, one := range s.samples {
@@ -152,6 +162,7 @@ func (r *Report) add(c *Config, all []series, interrupted bool) {
 				merged.Merge(one.latency)
 			}
 			result.Latency = latencyOf(merged)
+			result.Percentiles = timeline.Percentiles(func(percent float64) float64 { return float64(merged.ValueAtPercentile(percent)) / 1e3 })
 		}
 		r.Results = append(r.Results, result)
 	}

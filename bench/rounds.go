@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"github.com/oncelog/oncelog/internal/measure/timeline"
 )
 
 // side is one of several things that are measured in turn: the engine, or a reference.
@@ -98,6 +100,7 @@ type namedSide struct {
 type series struct {
 	namedSide
 	samples []sample
+	meter   *timeline.Meter // nil: it has no timeline
 }
 
 func (s *series) values(m Metric) []float64 {
@@ -115,6 +118,9 @@ func runRounds(ctx context.Context, c *Config, sides ...namedSide) (_ []series, 
 	all := make([]series, len(sides))
 	for i, one := range sides {
 		all[i].namedSide = one
+	}
+	if c.isRun {
+		all[0].meter = timeline.New(time.Duration(c.Rounds)*c.Length, c.EachSecond)
 	}
 	defer func() {
 		for i := range all {
@@ -153,7 +159,10 @@ func (c *Config) round(ctx context.Context, all []series, n int) (r round, err e
 		} else {
 			c.reportProgress("%s: %s: a round again, because other programs disturbed it", all[i].params, all[i].name)
 		}
-		if r.samples[i], err = all[i].side.round(ctx); err != nil {
+		c.meter = all[i].meter
+		r.samples[i], err = all[i].side.round(ctx)
+		c.meter = nil
+		if err != nil {
 			return r, during(ctx, all[i].namedSide, err)
 		}
 		if err := ctx.Err(); err != nil {

@@ -26,6 +26,7 @@ func Run(ctx context.Context, w *Workspace, c Config) (*Report, error) {
 		return r, err
 	}
 	c.pace = pace{least: c.Rounds, until: r.Started.Add(estimate.Time)}
+	c.isRun = c.Workload != Limits && c.Workload != Compaction && c.Workload != Recovery
 	if r.Machine, err = ThisMachine(ctx, w); err == nil {
 		err = r.run(ctx, w, &c, nil)
 	}
@@ -48,6 +49,8 @@ func (r *Report) run(ctx context.Context, w *Workspace, c *Config, goals []goal)
 		return r.compete(ctx, c, goals, c.dedupSides(dir))
 	case Txn:
 		return r.compete(ctx, c, goals, c.txnSides(dir))
+	case Pipeline:
+		return r.compete(ctx, c, goals, c.pipelineSides(dir))
 	case Offsets:
 		return r.compete(ctx, c, goals, c.offsetsSides(dir))
 	case Aborted:
@@ -187,7 +190,7 @@ func (c Config) Estimate() Estimate {
 		e.Disk += 2 * int64(c.Producers) * c.batchBytes()
 	case Limits:
 		sides = limitsSides
-	case Txn: // the records of coordinators are not deleted between rounds
+	case Txn, Pipeline: // the records of coordinators are not deleted between rounds
 		e.Disk += int64(c.Rounds+1) * (c.Bytes/c.transactionBytes() + 1) * int64(transactionRecords+c.Partitions*participantBytes)
 	case Offsets:
 		e.Disk += int64(c.Rounds+1) * c.Bytes

@@ -59,7 +59,7 @@ type SuiteConfig struct {
 	Profile Profile  // "": Quick
 	Only    []string // goals to measure, by the id or the name of the Promises; none: all
 	Bare    bool     // do not measure references; most goals have no verdict then
-	Base    Config   // Crash, AfterPowerLoss, FS, Direct and Progress apply to all workloads; Rounds, Length and Bytes override the profile if set
+	Base    Config   // Crash, AfterPowerLoss, FS, Direct, ParallelJournal and Progress apply to all workloads; Rounds, Length and Bytes override the profile if set
 
 	// Begin is called before each of the Promises is measured, with its number from 1. It may be nil.
 	Begin func(p Promise, number, total int)
@@ -74,7 +74,8 @@ type trial struct {
 	// sides.
 	sides func(c *Config, dir string) ([]namedSide, []goal)
 	// needs, if set, replaces the estimate of the workload.
-	needs func(c *Config) Estimate
+	needs        func(c *Config) Estimate
+	needsJournal bool
 }
 
 // Promise is a group of measurements of a suite, which share a goal.
@@ -95,6 +96,7 @@ func Promises() []Promise {
 		{"P5", "beside-flush", "appends with os durability, with a flush every 20 ms"},
 		{"P6", "read", "sequential reads from the page cache"},
 		{"P9", "transaction", "transactions with fsync durability"},
+		{pipelineGroup, "pipeline", "records per second of an exactly-once pipeline"},
 		{"P11", "crash", "time to recover after a crash"},
 		{"P12", "steady", "allocations, garbage collection and stalls"},
 		{"P15", "idle", "idle partitions"},
@@ -143,11 +145,15 @@ func (s SuiteConfig) trials() ([]trial, error) {
 		make func(*scale) []trial
 	}{
 		{"P1", burstTrials}, {"P2", sustainedTrials}, {"P3", flushTrials}, {"P4", sharedTrials}, {coresGroup, coreTrials},
-		{"P5", besideTrials}, {"P6", readTrials}, {"P9", transactionTrials}, {"P11", recoveryTrials}, {"P12", steadyTrials},
+		{"P5", besideTrials}, {"P6", readTrials}, {"P9", transactionTrials}, {pipelineGroup, pipelineTrials},
+		{"P11", recoveryTrials}, {"P12", steadyTrials},
 		{"P15", idleTrials}, {"P16", writtenTrials}, {"growth", growthTrials},
 	} {
 		if s.wanted(p.name) {
 			for _, t := range p.make(&sc) {
+				if t.needsJournal && s.Base.Direct {
+					continue
+				}
 				t.group = promiseOf(p.name)
 				trials = append(trials, t)
 			}
@@ -157,7 +163,7 @@ func (s SuiteConfig) trials() ([]trial, error) {
 		c := &trials[i].config
 		c.Limits = !s.Bare
 		c.Crash, c.AfterPowerLoss, c.FS, c.Progress = s.Base.Crash, s.Base.AfterPowerLoss, s.Base.FS, s.Base.Progress
-		c.Direct = s.Base.Direct
+		c.Direct, c.ParallelJournal = s.Base.Direct, s.Base.ParallelJournal
 		setDefault(&c.Rounds, sc.rounds)
 		setDefault(&c.Length, sc.length)
 		setDefault(&c.Warmup, sc.warmup)

@@ -89,7 +89,7 @@ func (t *turns) run(ctx context.Context, length time.Duration) (sample, error) {
 			})
 		})
 	}
-	running.Wait()
+	t.config.meter.During(running.Wait)
 	return sumUp(workers), context.Cause(ctx)
 }
 
@@ -105,6 +105,7 @@ func (t *turns) work(ctx context.Context, w *worker) error {
 		t.done[w.index]++
 		w.active += latency
 		w.ops, w.bytes = w.ops+1, w.bytes+size
+		w.count(latency)
 	}
 	return nil
 }
@@ -132,18 +133,22 @@ func (r *rawJob) reset(ctx context.Context) error {
 
 func (r *rawJob) close() error { return r.sink.close() }
 
-// rawSide returns the reference of a job with that many bytes per operation. It does a
-// write and a flush, which several writers share, or only a write at level os.
+// rawSide returns the reference of a job with that many bytes per operation.
 func (c *Config) rawSide(file string, metric Metric, size func() int64) namedSide {
-	raw, name := cyclicFile{name: file, state: c.Files}, "raw flush"
-	var s sink = &rawFlush{cyclicFile: raw}
+	name, s := c.rawSink(file)
+	return namedSide{name: name, params: c.name(), metric: metric, side: newTurns(c, name, &rawJob{sink: s, size: size})}
+}
+
+// rawSink returns a sink that does a write and a flush, which several writers share, or only a write at level os.
+func (c *Config) rawSink(file string) (name string, _ sink) {
+	raw := cyclicFile{name: file, state: c.Files}
 	switch {
 	case c.Level == "os":
-		name, s = "raw write", &rawWrite{cyclicFile: raw}
+		return "raw write", &rawWrite{cyclicFile: raw}
 	case c.Writers > 1:
-		name, s = "raw group commit", &groupCommit{cyclicFile: raw}
+		return "raw group commit", &groupCommit{cyclicFile: raw}
 	}
-	return namedSide{name: name, params: c.name(), metric: metric, side: newTurns(c, name, &rawJob{sink: s, size: size})}
+	return "raw flush", &rawFlush{cyclicFile: raw}
 }
 
 // derived returns a side whose figure another side has measured in the same round.

@@ -157,7 +157,8 @@ func (m *measurement) awaitPartitions(ctx context.Context, c *kgo.Client, partit
 	if len(m.broker.nodes) > 1 {
 		leader = c // which finds that of each partition
 	}
-	return loadgen.AwaitPartitions(ctx, leader, m.topic, partitions)
+	_, err := loadgen.AwaitEnds(ctx, leader, m.topic, partitions)
+	return err
 }
 
 // prepare creates the topic and clients that write to it.

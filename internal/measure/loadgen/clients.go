@@ -11,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/internal/measure/timeline"
 )
 
 // Each calls do concurrently for 0 to n-1, and waits for all calls. The first error ends the context of
@@ -30,22 +32,30 @@ func Each(ctx context.Context, n int, do func(ctx context.Context, i int) error)
 	return context.Cause(ctx)
 }
 
+// Each is like the function, and lets the time of the Meter run.
+func (t *Tally) Each(ctx context.Context, n int, do func(ctx context.Context, i int) error) (err error) {
+	t.Meter.During(func() { err = Each(ctx, n, do) })
+	return err
+}
+
 // Transactions is a load of one transaction after another.
 type Transactions struct {
-	Values  [][]byte      // of the records of each transaction
-	Timeout time.Duration // for each transaction
+	Values  [][]byte        // of the records of each transaction
+	Timeout time.Duration   // for each transaction
+	Meter   *timeline.Meter // may be nil
 }
 
 // Run lets each client commit transactions to its default topic for the length of a round, and at least
 // one. After an error, close the clients and call Abort.
 func (l Transactions) Run(ctx context.Context, clients []*kgo.Client, length time.Duration) (*Tally, error) {
 	tally := NewTally()
+	tally.Meter, tally.whole = l.Meter, true
 	bytes := int64(0)
 	for _, value := range l.Values {
 		bytes += int64(len(value))
 	}
 	until := time.Now().Add(length)
-	return tally, Each(ctx, len(clients), func(ctx context.Context, i int) error {
+	return tally, tally.Each(ctx, len(clients), func(ctx context.Context, i int) error {
 		for more := true; more; more = time.Now().Before(until) {
 			began := time.Now()
 			if err := l.commitOne(ctx, clients[i]); err != nil {
@@ -115,6 +125,7 @@ type EndToEnd struct {
 	RecordBytes int // at least StampBytes
 	Rate        int // records per second
 	Timeout     time.Duration
+	Meter       *timeline.Meter // may be nil
 	// Values have the bytes after the time, and are used repeatedly. Without them, these bytes are zeros.
 	Values [][]byte
 	// Wait waits until a record is due, and returns the time from which its latency counts.
@@ -122,7 +133,7 @@ type EndToEnd struct {
 }
 
 // Run measures the time until the consumer has each record, for the length of a round and for at least
-// one record. Both clients must use the same empty topic.
+// one record. The consumer must begin at the end of the producer's topic.
 func (l EndToEnd) Run(ctx context.Context, producer, consumer *kgo.Client, length time.Duration) (*Tally, error) {
 	if err := l.connect(ctx, producer, consumer); err != nil {
 		return nil, err
@@ -135,7 +146,8 @@ func (l EndToEnd) Run(ctx context.Context, producer, consumer *kgo.Client, lengt
 		}
 	}
 	tally, records, began := NewTally(), max(1, int(length.Seconds()*float64(l.Rate))), time.Now()
-	return tally, Each(ctx, 2, func(ctx context.Context, role int) error {
+	tally.Meter = l.Meter
+	return tally, tally.Each(ctx, 2, func(ctx context.Context, role int) error {
 		if role == 0 {
 			return l.receive(ctx, consumer, records, began, tally)
 		}

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"github.com/oncelog/oncelog/internal/measure/timeline"
 )
 
 // latencyMax is the largest latency in a Tally. Longer ones count as latencyMax.
@@ -12,6 +14,10 @@ const latencyMax = time.Hour
 
 // Tally counts operations and their latencies. It is safe for concurrent use.
 type Tally struct {
+	// Meter also gets the records of each operation; may be nil. Set it before the first one.
+	Meter *timeline.Meter
+	whole bool // the Meter counts operations, and not their records
+
 	mu             sync.Mutex // guards all below
 	records, bytes int64
 	latencies      *hdrhistogram.Histogram
@@ -25,6 +31,11 @@ func (t *Tally) add(records, bytes int64, latency time.Duration) {
 	if t == nil {
 		return
 	}
+	counted := records
+	if t.whole {
+		counted = 1
+	}
+	t.Meter.Add(0, counted, bytes, latency)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.records, t.bytes = t.records+records, t.bytes+bytes

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"time"
 
@@ -28,6 +29,25 @@ func brokerError(code int16, message *string) error {
 		return err
 	}
 	return fmt.Errorf("%w (%q)", err, *message)
+}
+
+// ErrCannotCreate reports a broker that lacks CreateTopics or DeleteTopics.
+var ErrCannotCreate = errors.New("the broker cannot create and delete topics")
+
+// CheckCreates returns ErrCannotCreate unless the broker knows both requests.
+func CheckCreates(ctx context.Context, c kmsg.Requestor) error {
+	request := kmsg.NewPtrApiVersionsRequest()
+	request.ClientSoftwareName, request.ClientSoftwareVersion = ClientID, "1"
+	response, err := request.RequestWith(ctx, c)
+	if err != nil {
+		return err
+	}
+	for _, key := range []kmsg.Key{kmsg.CreateTopics, kmsg.DeleteTopics} {
+		if !slices.ContainsFunc(response.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == key.Int16() }) {
+			return cmp.Or(kerr.ErrorForCode(response.ErrorCode), ErrCannotCreate)
+		}
+	}
+	return nil
 }
 
 // CreateTopic creates a topic. With 0 replicas, it has the broker's default.
@@ -66,19 +86,27 @@ func DeleteTopic(ctx context.Context, c kmsg.Requestor, name string) error {
 	}
 }
 
-// AwaitPartitions waits until all partitions of a topic answer, or ctx ends. Kafka opens them after it
-// has confirmed the topic, and a consumer that comes too early pauses for a second.
-func AwaitPartitions(ctx context.Context, c kmsg.Requestor, name string, partitions int) error {
+// AwaitEnds waits until all partitions of a topic answer or ctx ends, and returns their high watermarks. Kafka opens
+// them after it has confirmed the topic, and a consumer that comes too early pauses for a second.
+func AwaitEnds(ctx context.Context, c kmsg.Requestor, name string, partitions int) ([]int64, error) {
 	for ; ; time.Sleep(retryPause) {
-		_, err := CountRecords(ctx, c, name, partitions)
+		ends, err := readEnds(ctx, c, name, partitions)
 		if !kerr.IsRetriable(err) || ctx.Err() != nil { // Not every node knows a new topic at once.
-			return err
+			return ends, err
 		}
 	}
 }
 
 // CountRecords returns the sum of the high watermarks of a topic's partitions.
 func CountRecords(ctx context.Context, c kmsg.Requestor, name string, partitions int) (records int64, err error) {
+	ends, err := readEnds(ctx, c, name, partitions)
+	for _, end := range ends {
+		records += end
+	}
+	return records, err
+}
+
+func readEnds(ctx context.Context, c kmsg.Requestor, name string, partitions int) ([]int64, error) {
 	request := kmsg.NewPtrListOffsetsRequest()
 	request.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: name}}
 	for i := range int32(partitions) {
@@ -88,14 +116,18 @@ func CountRecords(ctx context.Context, c kmsg.Requestor, name string, partitions
 	}
 	response, err := request.RequestWith(ctx, c)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
+	ends := make([]int64, partitions)
 	for _, t := range response.Topics {
 		for _, p := range t.Partitions {
-			records, err = records+p.Offset, cmp.Or(err, kerr.ErrorForCode(p.ErrorCode))
+			if p.Partition < 0 || int(p.Partition) >= partitions {
+				return nil, fmt.Errorf("a response with the unknown partition %d", p.Partition)
+			}
+			ends[p.Partition], err = p.Offset, cmp.Or(err, kerr.ErrorForCode(p.ErrorCode))
 		}
 	}
-	return records, err
+	return ends, err
 }
 
 // Layout says where the partitions of a topic are.
@@ -106,20 +138,21 @@ type Layout struct {
 
 // AwaitLayout waits until each partition of a topic has a leader, or ctx ends.
 func AwaitLayout(ctx context.Context, c kmsg.Requestor, name string) (Layout, error) {
-	request := kmsg.NewPtrMetadataRequest()
-	request.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
 	for ; ; time.Sleep(retryPause) {
-		response, err := request.RequestWith(ctx, c)
-		if err != nil {
-			return Layout{}, err
-		}
-		if layout, err := layoutOf(response); !kerr.IsRetriable(err) || ctx.Err() != nil {
+		if layout, err := ReadLayout(ctx, c, name); !kerr.IsRetriable(err) || ctx.Err() != nil {
 			return layout, err
 		}
 	}
 }
 
-func layoutOf(response *kmsg.MetadataResponse) (Layout, error) {
+// ReadLayout asks once where the partitions of a topic are.
+func ReadLayout(ctx context.Context, c kmsg.Requestor, name string) (Layout, error) {
+	request := kmsg.NewPtrMetadataRequest()
+	request.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
+	response, err := request.RequestWith(ctx, c)
+	if err != nil {
+		return Layout{}, err
+	}
 	if len(response.Topics) != 1 {
 		return Layout{}, errNoTopic
 	}

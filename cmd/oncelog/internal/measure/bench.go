@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -20,6 +21,9 @@ import (
 const exitStopped = 3
 
 var errStopped = &ui.ExitError{Code: exitStopped, Err: errors.New("stopped; the figures are of the completed rounds")}
+
+// defaultLength is the length of a round without --length.
+const defaultLength = time.Second
 
 // benchDirName is the directory that a bench creates for its files.
 const benchDirName = "oncelog-bench"
@@ -57,7 +61,7 @@ func (r *benchRun) commonFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&r.dir, "dir", ".", "create "+benchDirName+" in this directory, whose disk is measured")
 	f.BoolVar(&r.keep, "keep", false, "keep the files until the next benchmark in the same directory")
-	f.StringVarP(&r.format, "output", "o", ui.FormatText, "text, json (one object per line) or go (for benchstat)")
+	f.StringVarP(&r.format, "output", "o", ui.FormatText, formatHelp)
 	r.page.flags(cmd)
 	f.StringVar(&r.profile, "profile", "",
 		"write pprof profiles (CPU, heap, mutex, block) and a trace to this `directory`, which slows the benchmark; it does not name a connection")
@@ -68,6 +72,14 @@ func (r *benchRun) flags(cmd *cobra.Command) {
 	r.commonFlags(cmd)
 	f := cmd.Flags()
 	f.BoolVar(&r.config.Direct, "direct", false, "open the store without the write buffer and the journal")
+	f.Func("parallel-journal", "turn the journal's path for many cores `on` or off (default on from eight cores)", func(text string) error {
+		on, known := map[string]bool{"on": true, "true": true, "off": false, "false": false}[text]
+		if !known {
+			return errors.New("want on or off")
+		}
+		r.config.ParallelJournal = &on
+		return nil
+	})
 	f.IntVar(&r.config.Rounds, "rounds", 0, "number of rounds (default 5, or as the suite chooses)")
 	f.DurationVar(&r.config.Length, "length", 0, "length of a round (default 1s, or as the suite chooses)")
 	f.Var(ui.SizeFlag{Size: &r.config.Bytes}, "bytes", "maximum bytes per round; for read, aborted and recovery, "+
@@ -145,6 +157,7 @@ func (r *benchRun) measure(ctx context.Context, cmd *cobra.Command, w *bench.Wor
 func (r *benchRun) prepare(cmd *cobra.Command) *ui.Progress {
 	p := ui.NewProgress(cmd.ErrOrStderr())
 	r.config.Progress = func(text string) { p.Text(withDurability(text)) }
+	r.config.EachSecond = showSecond(cmd.ErrOrStderr(), p, operationNames[r.config.Workload])
 	r.config.Crash = crashChild
 	r.config.AfterPowerLoss = anotherBoot{vfs.Wrapper{FS: vfs.Machine()}}
 	return p

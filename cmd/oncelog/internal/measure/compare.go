@@ -71,11 +71,14 @@ func readReport(name string) (*bench.Report, error) {
 	return r, nil
 }
 
-// showNotes prints what else differs between the runs. The text names the options itself.
+// showNotes prints what else differs between the runs. The text names the machines and the options itself.
 func showNotes(stderr io.Writer, c *bench.Comparison, a, b string, withOptions bool) {
 	const prefix = "oncelog: "
-	for _, o := range c.Options {
-		if withOptions {
+	if withOptions {
+		for _, o := range c.Machines {
+			writeWrapped(stderr, prefix, "the machines differ in "+o.String(), " ")
+		}
+		for _, o := range c.Options {
 			writeWrapped(stderr, prefix, "the runs differ in --"+o.String(), " ")
 		}
 	}

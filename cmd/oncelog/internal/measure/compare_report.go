@@ -28,6 +28,9 @@ round. P is the probability that noise alone gives such a change.`
 // and a count of the verdicts.
 func showComparison(w io.Writer, c *bench.Comparison, a, b string) {
 	writeWrapped(w, "", "A is "+a+", and B is "+b+".", " ")
+	for _, o := range c.Machines {
+		writeWrapped(w, "", "The machines differ in "+o.String()+".", " ")
+	}
 	for _, o := range c.Options {
 		writeWrapped(w, "", "The runs differ in --"+o.String()+".", " ")
 	}

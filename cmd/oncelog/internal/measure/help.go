@@ -15,12 +15,17 @@ const benchHelp = `Measure the engine on this machine, or put load on a running 
 
 The commands produce, consume, transactions and latency load a broker, which can
 be oncelog or Apache Kafka. 'oncelog bench --server HOST:PORT' runs all four.
-They create topics of their own, and delete them.
+They create topics of their own and delete them, unless you name one
+with --topic.
 
 The other benchmarks run the engine in this process, and never use a broker.
 All their files are in DIR/` + benchDirName + ` (--dir), which is removed at the end.
 They print how much disk space and time they need, and do not start if there is
 too little space. Each figure is the median of several rounds.
+
+If the rounds of a workload or a load add up to ten seconds, it also prints the
+rate and the p99 latency of each second, and --html plots them. These rates
+include the time in which the benchmark builds its records.
 
 --profile has two meanings. With a broker, it names a saved connection, as in
 the other commands. In the benchmarks of the engine, it names a directory for
@@ -33,6 +38,9 @@ it, also after an error or Ctrl-C. Other topics are never touched, but the load
 slows down the broker's other clients. The user needs the ACLs Create, Write,
 Read and Delete on topics with that prefix, and Write on transactional ids with
 that prefix. After kill -9 or a second Ctrl-C, delete the topic yourself.
+
+With --topic, the load uses all partitions of an existing topic, and its records
+stay there. So choose a topic that no other client uses.
 
 The values of the records are JSON events, which compress to between a fifth and
 a third in large batches. MB/s counts the bytes before compression.
@@ -99,6 +107,8 @@ The group cores raises GOMAXPROCS step by step, and shows how much of the drive,
 the flusher and the processors is in use. It names the busiest of them as the
 bottleneck if that reaches 80%, and otherwise says that the bottleneck is
 unknown. The quick suite has at most three steps, and only records of 1 KiB.
+From eight cores on, this group also measures the journal with its path for many
+cores on and off, and says which to choose.
 
 --goals adds the project's own performance goals and the ids of the rows. The
 JSON output always has them. A missed goal is not an error.
@@ -169,9 +179,9 @@ The runs may differ in options, such as --durability, and the command names
 these. An option that varies within a run, as in a series, must be equal. If
 the main figures have different units, the command compares the rates instead.
 
-Both runs must have used the same CPU, number of cores, architecture, file
-system and disk. A different version of the kernel, Go or oncelog is allowed,
-and is reported. So is another broker or replication factor.
+The runs may also be from different drives, file systems, numbers of cores and
+machines, or from other versions of the kernel, Go or oncelog. The command names
+each difference, and also another broker or replication factor.
 
 Exit status: 0 compared, 2 could not compare (wrong usage included).`
 
@@ -182,6 +192,11 @@ const benchCompareExamples = `  oncelog bench compare before.json after.json
   oncelog bench append -o json > plain.json
   oncelog bench append --call draft -o json > draft.json
   oncelog bench compare plain.json draft.json
+
+  # two drives
+  oncelog bench suite --dir /mnt/old -o json > old.json
+  oncelog bench suite --dir /mnt/new -o json > new.json
+  oncelog bench compare old.json new.json
 
   # only what got worse
   oncelog bench compare -o json before.json after.json |

@@ -16,7 +16,9 @@ import (
 // formatGo is the format of Go's benchmarks.
 const formatGo = "go"
 
-// benchOutput prints reports in one of three formats.
+const formatHelp = "text, wide (a table for scripts), json (one object per line) or go (for benchstat)"
+
+// benchOutput prints reports in one of the formats.
 type benchOutput struct {
 	w      io.Writer
 	format string
@@ -26,10 +28,10 @@ type benchOutput struct {
 
 func newBenchOutput(w io.Writer, format string) (*benchOutput, error) {
 	switch format {
-	case ui.FormatText, ui.FormatJSON, formatGo:
+	case ui.FormatText, ui.FormatWide, ui.FormatJSON, formatGo:
 		return &benchOutput{w: w, format: format}, nil
 	}
-	return nil, fmt.Errorf("output format %q is unknown: want %s, %s or %s", format, ui.FormatText, ui.FormatJSON, formatGo)
+	return nil, fmt.Errorf("output format %q is unknown: want %s, %s, %s or %s", format, ui.FormatText, ui.FormatWide, ui.FormatJSON, formatGo)
 }
 
 func (b *benchOutput) report(r *bench.Report) error {
@@ -51,15 +53,21 @@ func (b *benchOutput) report(r *bench.Report) error {
 	case bench.ScaleProfile:
 		showScaled(out, r)
 	case "":
-		showResults(out, r)
-		showRows(out, r)
+		legend := resultsLegend
+		if b.format == ui.FormatWide {
+			showResults(out, r)
+			showRows(out, r)
+		} else if len(r.Results) > 0 {
+			showWorkload(out.Writer(), r)
+			legend = workloadNotes(r)
+		}
 		if err := out.Flush(); err != nil || len(r.Results) == 0 {
 			return err
 		}
 		if err := showSeries(b.w, "Summary of the series", "ops", b.series); err != nil {
 			return err
 		}
-		_, err := io.WriteString(b.w, resultsLegend+b.compressionNote(r))
+		_, err := io.WriteString(b.w, legend+b.compressionNote(r))
 		return err
 	default:
 		_, err := io.WriteString(b.w, suiteText(r, b.goals))

@@ -89,15 +89,18 @@ func showSeries(w io.Writer, title, operations string, rows []seriesRow) error {
 	return out.Flush()
 }
 
-// medianRate returns the median of the rounds' counts per second.
-func medianRate(counts []int64, seconds []float64) float64 {
-	var rates []float64
+// rates returns the rounds' counts per second.
+func rates(counts []int64, seconds []float64) (all []float64) {
 	for i, n := range counts {
 		if seconds[i] > 0 {
-			rates = append(rates, float64(n)/seconds[i])
+			all = append(all, float64(n)/seconds[i])
 		}
 	}
-	return stats.Median(rates)
+	return all
+}
+
+func medianRate(counts []int64, seconds []float64) float64 {
+	return stats.Median(rates(counts, seconds))
 }
 
 // compressedText returns the size of the compressed batches, as a share of their size before.

@@ -18,12 +18,14 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/measure/loadgen"
+	"github.com/oncelog/oncelog/internal/measure/timeline"
 )
 
 // serverRun has the options that all loads on a running broker share.
 type serverRun struct {
 	connection           client.Flags
 	format, compression  string
+	existing             string // --topic
 	page                 benchPage
 	series               ui.Series
 	rounds               int
@@ -45,6 +47,7 @@ func (s *serverRun) flags(cmd *cobra.Command) {
 	f.DurationVar(&s.length, "length", 3*time.Second, "length of a round")
 	f.DurationVar(&s.warmup, "warmup", 0, "run each load this long before its first round; 0 turns it off (default 1s, or --length if that is shorter)")
 	f.IntVar(&s.partitions, "partitions", 6, "partitions of the topic")
+	f.StringVar(&s.existing, "topic", "", "use this existing `topic`, which keeps the records (default: a new topic for each round)")
 	f.IntVar(&s.replicas, "replicas", 0, "replication factor of the topic (default: that of the broker)")
 	f.StringVar(&s.compression, "compression", "none", "none, gzip, snappy, lz4 or zstd")
 	s.series.Allow(f, seriesFlags...)
@@ -152,6 +155,11 @@ func (s *serverRun) plan(cmd *cobra.Command, current func() []*serverLoad) ([]*s
 	if !cmd.Flags().Changed("warmup") {
 		s.warmup = min(defaultWarmup, s.length)
 	}
+	for _, name := range []string{"partitions", "replicas"} {
+		if s.existing != "" && cmd.Flags().Changed(name) {
+			return nil, fmt.Errorf("--%s is for new topics, so leave it out with --topic", name)
+		}
+	}
 	byKind := make([][]*serverLoad, len(current()))
 	err := s.series.Each(func(point []ui.Choice) error {
 		for kind, l := range current() {
@@ -178,6 +186,9 @@ func (s *serverRun) run(cmd *cobra.Command, current func() []*serverLoad) error 
 	if err != nil {
 		return ui.UsageError(cmd, err)
 	}
+	if s.format == ui.FormatWide {
+		return ui.UsageError(cmd, errors.New("a load on a broker has no wide table: use text, json or go"))
+	}
 	loads, err := s.plan(cmd, current)
 	if err != nil {
 		return ui.UsageError(cmd, err)
@@ -193,15 +204,20 @@ func (s *serverRun) run(cmd *cobra.Command, current func() []*serverLoad) error 
 	}
 	defer target.admin.Close()
 	s.connection.Announce()
-	ui.Note(cmd.ErrOrStderr(), "each round creates and deletes a topic %s-N", target.prefix)
+	if err := target.prepare(ctx, loads, cmd.ErrOrStderr()); err != nil {
+		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
+	}
 
 	report := &bench.Report{Started: time.Now(), Profile: bench.ServerProfile, Engine: ui.Version(), Machine: bench.Machine{
 		Cores: runtime.NumCPU(), GOMAXPROCS: runtime.GOMAXPROCS(0), Arch: runtime.GOARCH, OS: runtime.GOOS, Go: runtime.Version()}}
 	progress := ui.NewProgress(cmd.ErrOrStderr())
 	for i := 0; i < len(loads) && err == nil; i++ {
 		var rounds []serverRound
-		if rounds, err = target.measure(ctx, loads[i], progress); len(rounds) > 0 {
-			report.Results = append(report.Results, s.result(loads[i], rounds, err != nil))
+		meter := timeline.New(time.Duration(s.rounds)*s.length, showSecond(cmd.ErrOrStderr(), progress, loads[i].operations()))
+		if rounds, err = target.measure(ctx, loads[i], meter, progress); len(rounds) > 0 {
+			result := s.result(loads[i], rounds, err != nil)
+			result.Timeline = meter.Seconds()
+			report.Results = append(report.Results, result)
 		}
 	}
 	progress.Done()

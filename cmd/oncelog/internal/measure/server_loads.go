@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/measure/events"
 	"github.com/oncelog/oncelog/internal/measure/loadgen"
+	"github.com/oncelog/oncelog/internal/measure/timeline"
 )
 
 // serverLoad is a kind of load on a running broker, with its settings.
@@ -94,6 +95,14 @@ func (l *serverLoad) batchFlags(f *pflag.FlagSet) {
 	f.Var(ui.SizeFlag{Size: &l.bytes}, "bytes", "stop producing after this many bytes in a round, counted before compression")
 }
 
+// operations returns what the rate of the load counts.
+func (l *serverLoad) operations() string {
+	if l.metric == bench.MetricOps {
+		return "transactions"
+	}
+	return "records"
+}
+
 func (l *serverLoad) records(per string) string {
 	return fmt.Sprintf("%s of %s per %s", counted(l.batch, "record"), ui.SizeText(int64(l.size)), per)
 }
@@ -141,19 +150,19 @@ func (t *target) produce(ctx context.Context, l *serverLoad) (serverRound, error
 	if err != nil {
 		return serverRound{}, err
 	}
-	round, _, err := t.fill(ctx, l, records)
+	round, _, err := t.fill(ctx, l, t.meter, records)
 	return records.countPlain(round), err
 }
 
 // fill produces for a round, and also returns the end offset of each partition.
-func (t *target) fill(ctx context.Context, l *serverLoad, records loadBatch) (serverRound, []int64, error) {
+func (t *target) fill(ctx context.Context, l *serverLoad, meter *timeline.Meter, records loadBatch) (serverRound, []int64, error) {
 	addresses := slices.Repeat(t.layout.Leaders, l.writers)
 	most, batches := max(1, int(l.bytes/(int64(len(addresses))*records.plainBytes))), make([]int, len(addresses))
-	round, err := t.withConns(ctx, l, addresses, func(i int, c *loadgen.Conn, until time.Time) (err error) {
+	round, err := t.withConns(ctx, l, meter, addresses, func(i int, c *loadgen.Conn, until time.Time) (err error) {
 		batches[i], err = c.Produce(t.topic, int32(i%l.partitions), records.Batch, most, until)
 		return err
 	})
-	ends := make([]int64, l.partitions)
+	ends := slices.Clone(t.starts)
 	for i, n := range batches {
 		ends[i%l.partitions] += int64(n * l.batch)
 	}
@@ -166,12 +175,12 @@ func (t *target) consume(ctx context.Context, l *serverLoad) (serverRound, error
 	if err != nil {
 		return serverRound{}, err
 	}
-	_, ends, err := t.fill(ctx, l, records)
+	_, ends, err := t.fill(ctx, l, nil, records)
 	if err != nil {
 		return serverRound{}, err
 	}
 	addresses := slices.Repeat(slices.Compact(slices.Sorted(slices.Values(t.layout.Leaders))), l.readers)
-	round, err := t.withConns(ctx, l, addresses, func(i int, c *loadgen.Conn, until time.Time) (err error) {
+	round, err := t.withConns(ctx, l, t.meter, addresses, func(i int, c *loadgen.Conn, until time.Time) (err error) {
 		led := make([]int64, len(ends)) // Partitions of other leaders count as empty.
 		for p, leader := range t.layout.Leaders {
 			if leader == addresses[i] {
@@ -179,7 +188,7 @@ func (t *target) consume(ctx context.Context, l *serverLoad) (serverRound, error
 			}
 		}
 		for more := true; more; more = err == nil && time.Now().Before(until) {
-			_, err = c.Consume(t.topic, led)
+			_, err = c.ConsumeFrom(t.topic, slices.Clone(t.starts), led)
 		}
 		return err
 	})
@@ -209,6 +218,7 @@ func (t *target) transactions(ctx context.Context, l *serverLoad) (_ serverRound
 	if _, err := load.Run(ctx, clients, 0); err != nil { // The first transaction gets a producer id.
 		return serverRound{}, err
 	}
+	load.Meter = t.meter
 	began := time.Now()
 	tally, err := load.Run(ctx, clients, l.length)
 	return serverRound{Tally: tally, elapsed: time.Since(began)}, err
@@ -224,7 +234,11 @@ func (t *target) latency(ctx context.Context, l *serverLoad) (serverRound, error
 		return serverRound{}, err
 	}
 	defer producer.Close()
-	consumer, err := t.client(l, kgo.ConsumeTopics(t.topic))
+	starts := map[int32]kgo.Offset{}
+	for p, start := range t.starts {
+		starts[int32(p)] = kgo.NewOffset().At(start)
+	}
+	consumer, err := t.client(l, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{t.topic: starts}))
 	if err != nil {
 		return serverRound{}, err
 	}
@@ -244,7 +258,7 @@ func (t *target) latency(ctx context.Context, l *serverLoad) (serverRound, error
 		}
 		return due
 	}
-	load := loadgen.EndToEnd{RecordBytes: l.size, Rate: l.rate, Timeout: t.connection.Timeout, Wait: wait,
+	load := loadgen.EndToEnd{RecordBytes: l.size, Rate: l.rate, Timeout: t.connection.Timeout, Wait: wait, Meter: t.meter,
 		Values: events.Values(max(1, latencyValueBytes/l.size), l.size)}
 	tally, err := load.Run(ctx, producer, consumer, l.length)
 	return serverRound{Tally: tally, elapsed: max(l.length, time.Since(began))}, err

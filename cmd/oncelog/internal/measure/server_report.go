@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/measure/loadgen"
 	"github.com/oncelog/oncelog/internal/measure/stats"
+	"github.com/oncelog/oncelog/internal/measure/timeline"
 )
 
 // result returns the rounds of a load in the form of the other benchmarks, so that they can be compared.
@@ -57,15 +58,13 @@ func (s *serverRun) result(l *serverLoad, rounds []serverRound, interrupted bool
 	}
 	r.Measured = bench.Spread{Median: stats.Median(r.Samples), Min: slices.Min(r.Samples), Max: slices.Max(r.Samples)}
 	r.Latency = &bench.Latency{P50: micros(all, 50), P99: micros(all, 99), P999: micros(all, 99.9), Max: micros(all, 100)}
+	r.Percentiles = timeline.Percentiles(func(percent float64) float64 { return micros(all, percent) })
 	r.Latency.Count, _, _ = all.Totals()
 	return r
 }
 
 // showServerResult prints the result of a load in words.
 func showServerResult(w io.Writer, l *serverLoad, r *bench.Result) {
-	line := func(name, format string, args ...any) {
-		fmt.Fprintf(w, "  %-20s %s\n", name, fmt.Sprintf(format, args...))
-	}
 	title := l.title(l)
 	if slices.ContainsFunc(l.point, func(c ui.Choice) bool { return c.Flag == "partitions" }) {
 		title += ", " + counted(l.partitions, "partition")
@@ -75,23 +74,18 @@ func showServerResult(w io.Writer, l *serverLoad, r *bench.Result) {
 	}
 	fmt.Fprintln(w)
 	writeWrapped(w, "", title, " ")
-	name, noise, text := "throughput", "", r.Metric.Text
+	name := "throughput"
 	if r.Metric == bench.MetricP50 {
 		name = "median latency"
 	}
-	if r.Noisy() {
-		noise = "  noisy"
-	}
-	line(name, "%s (%s to %s in %s)%s", text(r.Measured.Median), text(r.Measured.Min), text(r.Measured.Max), counted(r.Rounds, "round"), noise)
+	showSpread(w, "  ", name, r.Metric.Text, r.Samples)
 	if r.Compressed != nil {
-		line("after compression", "%s, which is %s", text(medianRate(r.Compressed, r.Seconds)/1e6), compressedText(r))
+		showLine(w, "  ", "after compression", r.Metric.Text(medianRate(r.Compressed, r.Seconds)/1e6)+", which is "+compressedText(r))
 	}
 	if r.Metric != bench.MetricOps {
-		line("records", "%s", bench.MetricOps.Text(medianRate(r.Ops, r.Seconds)))
+		showLine(w, "  ", "records", bench.MetricOps.Text(medianRate(r.Ops, r.Seconds)))
 	}
-	text = bench.MetricP50.Text
-	line(l.operation+" latency", "p50 %s, p99 %s, p99.9 %s, max %s",
-		text(r.Latency.P50), text(r.Latency.P99), text(r.Latency.P999), text(r.Latency.Max))
+	showLatency(w, "  ", l.operation+" latency", r.Latency)
 }
 
 // serverReport prints a report on a running broker. Its results are those of the first loads.
@@ -109,11 +103,7 @@ func (b *benchOutput) serverReport(r *bench.Report, broker string, loads []*serv
 		if i+1 < len(r.Results) && loads[i+1].name == l.name {
 			continue
 		}
-		operations := "records"
-		if l.metric == bench.MetricOps {
-			operations = "transactions"
-		}
-		if err := showSeries(&text, "Summary of "+l.name, operations, series); err != nil {
+		if err := showSeries(&text, "Summary of "+l.name, l.operations(), series); err != nil {
 			return err
 		}
 		series = nil

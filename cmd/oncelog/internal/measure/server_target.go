@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/measure/loadgen"
+	"github.com/oncelog/oncelog/internal/measure/timeline"
 )
 
 // target is a running broker, with what the benchmark has created on it.
@@ -24,10 +26,12 @@ type target struct {
 	admin  *kgo.Client
 	prefix string // of all topics and transactional ids of this run
 
-	topics     int            // created so far
-	topic      string         // of the current round
-	layout     loadgen.Layout // of that topic
-	leftBehind error          // says what could not be removed
+	topics     int             // created so far
+	topic      string          // of the current round
+	layout     loadgen.Layout  // of that topic
+	starts     []int64         // the ends of its partitions before the round
+	meter      *timeline.Meter // of the measured rounds of the current load
+	leftBehind error           // says what could not be removed
 }
 
 // serverRound is the outcome of a round.
@@ -43,11 +47,41 @@ func newTarget(ctx context.Context, s *serverRun) (*target, error) {
 	return &target{serverRun: s, admin: admin, prefix: "oncelog-bench-" + strings.ToLower(rand.Text()[:12])}, err
 }
 
+// prepare says which topics the loads use, and gives them the partitions of an existing one.
+func (t *target) prepare(ctx context.Context, loads []*serverLoad, stderr io.Writer) error {
+	err := t.connection.Within(ctx, func(ctx context.Context) (err error) {
+		if t.existing == "" {
+			return loadgen.CheckCreates(ctx, t.admin)
+		}
+		t.layout, err = loadgen.ReadLayout(ctx, t.admin, t.existing)
+		return err
+	})
+	switch {
+	case errors.Is(err, loadgen.ErrCannotCreate):
+		return fmt.Errorf("%w: name an existing one with --topic", err)
+	case err != nil && t.existing != "":
+		return fmt.Errorf("topic %s: %w", t.existing, t.connection.Explain(err))
+	case err != nil:
+		return t.connection.Explain(err)
+	case t.existing == "":
+		ui.Note(stderr, "each round creates and deletes a topic %s-N", t.prefix)
+		return nil
+	}
+	for _, l := range loads {
+		l.partitions = len(t.layout.Leaders)
+	}
+	ui.Note(stderr, "the records of all rounds stay in the topic %s", t.existing)
+	return nil
+}
+
 // describe returns the first line of a report.
 func (t *target) describe(loads []*serverLoad) string {
 	topics := counted(t.layout.Replicas, "replica")
 	if !slices.ContainsFunc(loads, func(l *serverLoad) bool { return l.partitions != loads[0].partitions }) {
 		topics = counted(loads[0].partitions, "partition") + " and " + topics
+	}
+	if t.existing != "" {
+		return fmt.Sprintf("Broker %s, topic %s with %s", t.connection.Servers(), t.existing, topics)
 	}
 	return fmt.Sprintf("Broker %s, topics with %s", t.connection.Servers(), topics)
 }
@@ -55,12 +89,14 @@ func (t *target) describe(loads []*serverLoad) string {
 var errLeftBehind = errors.New("stopped, so that no more topics remain")
 
 // measure warms the broker up and runs the rounds of a load. It returns those that were completed.
-func (t *target) measure(ctx context.Context, l *serverLoad, progress *ui.Progress) (rounds []serverRound, err error) {
+func (t *target) measure(ctx context.Context, l *serverLoad, meter *timeline.Meter, progress *ui.Progress) (rounds []serverRound, err error) {
 	name := strings.TrimSpace(l.name + " " + pointText(l.point))
 	progress.Text(name + ": warm-up")
 	if err := t.warmUp(ctx, l); err != nil {
 		return nil, err
 	}
+	t.meter = meter
+	defer func() { t.meter = nil }()
 	for len(rounds) < t.rounds {
 		progress.Text(fmt.Sprintf("%s: round %d of %d", name, len(rounds)+1, t.rounds))
 		round, err := t.round(ctx, l)
@@ -104,11 +140,15 @@ func (t *target) explain(ctx context.Context, l *serverLoad, err error) error {
 	return fmt.Errorf("%s: %w", l.name, t.connection.Explain(err))
 }
 
-// round runs a load on a new topic. The topic is deleted afterwards, so a long run needs no more disk
-// space than a round.
+// round runs a load on the existing topic, or on a new one. A new topic is deleted afterwards, so a long run needs no
+// more disk space than a round.
 func (t *target) round(ctx context.Context, l *serverLoad) (serverRound, error) {
 	if err := ctx.Err(); err != nil {
 		return serverRound{}, err
+	}
+	if t.existing != "" {
+		t.topic = t.existing
+		return t.load(ctx, l)
 	}
 	t.topics++
 	t.topic = fmt.Sprint(t.prefix, "-", t.topics)
@@ -122,8 +162,13 @@ func (t *target) round(ctx context.Context, l *serverLoad) (serverRound, error) 
 	if err != nil {
 		return serverRound{}, fmt.Errorf("create topic %s: %w", t.topic, err)
 	}
-	err = t.connection.Within(ctx, func(ctx context.Context) error {
-		if err := loadgen.AwaitPartitions(ctx, t.admin, t.topic, l.partitions); err != nil {
+	return t.load(ctx, l)
+}
+
+// load waits until the topic of a round is ready, and runs the load on it.
+func (t *target) load(ctx context.Context, l *serverLoad) (serverRound, error) {
+	err := t.connection.Within(ctx, func(ctx context.Context) (err error) {
+		if t.starts, err = loadgen.AwaitEnds(ctx, t.admin, t.topic, l.partitions); err != nil {
 			return err
 		}
 		layout, err := loadgen.AwaitLayout(ctx, t.admin, t.topic)
@@ -165,7 +210,7 @@ func (t *target) client(l *serverLoad, more ...kgo.Opt) (*kgo.Client, error) {
 }
 
 // withConns connects to each address, and then measures how long the work on all connections takes.
-func (t *target) withConns(ctx context.Context, l *serverLoad, addresses []string, work func(i int, c *loadgen.Conn, until time.Time) error) (serverRound, error) {
+func (t *target) withConns(ctx context.Context, l *serverLoad, meter *timeline.Meter, addresses []string, work func(i int, c *loadgen.Conn, until time.Time) error) (serverRound, error) {
 	tally, conns := loadgen.NewTally(), make([]*loadgen.Conn, len(addresses))
 	for i, address := range addresses {
 		c, err := loadgen.DialAs(ctx, t.admin, address, t.connection.Timeout)
@@ -175,8 +220,9 @@ func (t *target) withConns(ctx context.Context, l *serverLoad, addresses []strin
 		defer c.Close()
 		c.Tally, conns[i] = tally, c
 	}
+	tally.Meter = meter
 	began := time.Now()
-	err := loadgen.Each(ctx, len(conns), func(ctx context.Context, i int) error {
+	err := tally.Each(ctx, len(conns), func(ctx context.Context, i int) error {
 		defer context.AfterFunc(ctx, conns[i].Close)()
 		if err := work(i, conns[i], began.Add(l.length)); err != nil {
 			return fmt.Errorf("broker %s: %w", addresses[i], err)

@@ -265,6 +265,22 @@ func TestServer_ExistingTopic(t *testing.T) {
 	}
 }
 
+// Each load must skip the records that the earlier ones have left.
+func TestServer_NamedTopic(t *testing.T) {
+	b := startLoaded(t, broker.Options{})
+	line := " --topic orders --rounds 2 --length 5ms --timeout 2m --server " + b.Addr()
+	b.want(t.Context(), 0, `(?s)topic orders with 1 partition .*Produce.*Consume.*Transactions.*end-to-end.*stay in the topic orders`, line)
+	before := b.ends()["orders"]
+	out := b.want(t.Context(), 0, "", "produce --warmup 0 -o json"+line)
+	r, err := bench.ReadReport(strings.NewReader(out))
+	must(t, err)
+	if ops := r.Results[0].Ops; b.ends()["orders"] != before+ops[0]+ops[1] {
+		t.Errorf("the topic had %d records, has got %v, and the broker now has %v", before, ops, b.ends())
+	}
+	b.want(t.Context(), ui.ExitFailed, "--partitions is for new topics", "produce --partitions 2"+line)
+	b.want(t.Context(), ui.ExitFailed, "topic missing: .*UNKNOWN_TOPIC", "produce --topic missing --server "+b.Addr())
+}
+
 func TestServer_CannotDelete(t *testing.T) {
 	b := startLoaded(t, broker.Options{Users: map[string]string{"alice": "secret"},
 		Listeners: []broker.Listener{{}, {SASL: []string{broker.MechanismPlain}}},
@@ -288,7 +304,7 @@ func TestServer_OnlyOnRequest(t *testing.T) {
 	b := startLoaded(t, broker.Options{})
 	t.Setenv(settings.ServerVariable, b.Addr())
 	b.want(t.Context(), 0, "Available Commands", "")
-	b.want(t.Context(), 0, `(?m)^txn/durability=fsync`, "txn --rounds 1 --length 1ms --warmup 1ms --bytes 64KiB --dir "+t.TempDir())
+	b.want(t.Context(), 0, `(?m)^Transactions with fsync durability`, "txn --rounds 1 --length 1ms --warmup 1ms --bytes 64KiB --dir "+t.TempDir())
 	for line, want := range map[string]string{
 		"--rounds 1":                       "name a benchmark",
 		"--server=":                        "name a benchmark",

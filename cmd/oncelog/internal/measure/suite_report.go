@@ -72,6 +72,9 @@ func showGroup(w io.Writer, p bench.Promise, rows []bench.Row, goals bool) {
 		if b := row.Bottleneck; b != nil {
 			fmt.Fprintf(w, "    in use: %s\n    %s\n", b.Shares(), b)
 		}
+		if row.Advice != "" {
+			writeWrapped(w, "    ", row.Advice, " ")
+		}
 		if goals {
 			fmt.Fprintf(w, "    %s: %s\n", row.ID, goalText(row))
 		}

@@ -50,6 +50,9 @@ With --limits, a reference program runs in alternating rounds with the engine:
 		more: `  # latency at 10 000 appends/s with os durability and a flush every 20 ms
   oncelog bench append --durability os --rate 10000 --flush-every 20ms --limits
 
+  # a minute with the rate and the p99 latency of each second, and a plot
+  oncelog bench append --rounds 1 --length 1m --bytes 2GiB --html minute.html
+
   # how throughput and latency grow with the writers, as a web page
   oncelog bench append --writers 1,4,16,64 --html writers.html
 
@@ -135,6 +138,26 @@ It writes the same bytes without an engine:
 			f.StringVar((*string)(&c.Files), "files", "", "written (the default: reuse the store) or fresh")
 			f.BoolVar(&c.WithOffsets, "offsets", false, "also commit a group offset in each transaction")
 			f.Float64Var(&c.AbortShare, "abort", 0, "share of transactions that are aborted, 0 to 1")
+		},
+	},
+	{
+		workload: bench.Pipeline,
+		short:    "Measure an exactly-once pipeline",
+		long: `Measure the library's loop of reading, processing and writing, as in the README.
+It polls --batch records, sends them to another topic, and commits them in one
+transaction with its position. Latency is the time of one such pass.
+
+A reference program runs in alternating rounds with the engine. It checks and
+decodes the same batches in memory, encodes them again, and writes them to one
+file. With fsync durability, it also flushes each.`,
+		more: `  oncelog bench pipeline --durability os,fsync --batch 10,100,500`,
+		flags: func(cmd *cobra.Command, c *bench.Config) {
+			f := cmd.Flags()
+			f.Var(ui.IntSizeFlag{Size: &c.RecordBytes}, "size", "size of a record's value (default 100)")
+			f.IntVar(&c.RecordsPerBatch, "batch", 0, "records per transaction (default 500)")
+			f.Var(ui.SizeFlag{Size: &c.SegmentBytes}, "segment", "size of a segment (default 64MiB)")
+			f.IntVar(&c.Writers, "writers", 0, "number of loops, each of which reads all of the input (default 1)")
+			durabilityFlag(cmd, c)
 		},
 	},
 	{
@@ -296,7 +319,7 @@ func newBenchWorkloadCommand(w benchWorkload) *cobra.Command {
 	w.flags(cmd, &r.config)
 	cmd.Flags().DurationVar(&r.config.Warmup, "warmup", 0, "warm-up time of each program (default 200ms)")
 	if w.workload != bench.Limits && w.workload != bench.Dedup && w.workload != bench.Aborted && w.workload != bench.Compaction {
-		cmd.Flags().BoolVar(&r.config.Limits, "limits", false, "also run the reference programs, and print ratios")
+		cmd.Flags().BoolVar(&r.config.Limits, "limits", w.workload == bench.Pipeline, "also run the reference programs, and print ratios")
 	}
 	if w.workload == bench.Limits { // Only the size applies to all its groups.
 		series.Allow(cmd.Flags(), "size")

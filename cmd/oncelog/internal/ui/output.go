@@ -16,7 +16,7 @@ import (
 // Formats of output.
 const (
 	FormatText = "text"
-	formatWide = "wide"
+	FormatWide = "wide"
 	FormatJSON = "json"
 )
 
@@ -50,11 +50,11 @@ func NewOutput(w io.Writer, format string) (*Output, error) {
 	switch columns := TerminalWidth(w); format {
 	case FormatText:
 		o.table.columns, o.terminal = columns, columns > 0
-	case formatWide:
+	case FormatWide:
 		o.terminal = columns > 0
 	case FormatJSON:
 	default:
-		return nil, fmt.Errorf("output format %q is unknown: want %s, %s or %s", format, FormatText, formatWide, FormatJSON)
+		return nil, fmt.Errorf("output format %q is unknown: want %s, %s or %s", format, FormatText, FormatWide, FormatJSON)
 	}
 	return o, nil
 }

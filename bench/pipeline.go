@@ -1,0 +1,200 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
+)
+
+const (
+	pipelineGroup   = "loop"
+	rawPipelineSide = "raw pipeline"
+	inputTopic      = "input"
+	// inputBytesMax is the size of the input, which each loop reads again and again.
+	inputBytesMax = 32 << 20
+)
+
+// pipelineTrials returns the trials of the group "pipeline".
+func pipelineTrials(s *scale) (trials []trial) {
+	for _, level := range []string{"os", "fsync"} {
+		trials = append(trials, trial{
+			config: Config{Workload: Pipeline, Level: level, Bytes: s.sustained},
+			goals: []goal{{id: pipelineGroup + "/" + level, what: "transactions of 500 × 100 B, " + level + " durability",
+				metric: MetricRecords, reference: rawPipelineSide, bound: atLeast(0.6)}},
+		})
+	}
+	return trials
+}
+
+// pipelineSides returns the loop of the engine, and a reference that does the same without a store. An operation is
+// a transaction, and its bytes are those of the values.
+func (c *Config) pipelineSides(dir string) []namedSide {
+	side := func(name, stage string, j job) namedSide {
+		t := newTurns(c, stage, j)
+		t.measured = func() func(*sample) {
+			return func(s *sample) { s.value = perSecond(s.bytes/int64(c.RecordBytes), s.elapsed) }
+		}
+		return namedSide{name: name, params: c.name(), metric: MetricRecords, side: t}
+	}
+	sides := []namedSide{side("engine", stageAppend, &pipeline{engine: newEngine(c, dir)})}
+	if !c.Limits {
+		return sides
+	}
+	_, file := c.rawSink(filepath.Join(dir, "raw"))
+	return append(sides, side(rawPipelineSide, rawPipelineSide, &rawPipeline{rawJob: rawJob{sink: file}, config: c}))
+}
+
+// pipelineInput returns the batches of the input. Each has the records of one transaction.
+func (c *Config) pipelineInput() (input []batch.Batch, err error) {
+	var b batch.Builder
+	value := valueOf(c.RecordBytes)
+	for range max(min(c.Bytes, inputBytesMax)/c.batchBytes(), 1) {
+		b.Reset(nil, batch.Plain)
+		for range c.RecordsPerBatch {
+			b.Add(1, nil, value)
+		}
+		one, err := b.Finish()
+		if err != nil {
+			return nil, err
+		}
+		input = append(input, one)
+	}
+	return input, nil
+}
+
+// pipeline is the job of the loop in the README: it polls records, and sends them on in a transaction that also has
+// the reader's position. Each writer has a loop of its own.
+type pipeline struct {
+	engine *engine
+	loops  []loop
+	end    int64 // of the input
+}
+
+type loop struct {
+	producer *oncelog.Producer
+	reader   *oncelog.Reader
+	group    string
+}
+
+func (p *pipeline) open(ctx context.Context) error {
+	if err := p.engine.open(ctx); err != nil {
+		return err
+	}
+	if err := p.fill(ctx); err != nil {
+		return err
+	}
+	store := p.engine.store
+	for i := range p.engine.config.Writers {
+		producer, err := store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: fmt.Sprintf("bench-%d", i)})
+		if err != nil {
+			return err
+		}
+		reader, err := store.NewReader(oncelog.ReaderOptions{
+			Topic: inputTopic, Group: groupName(i), Isolation: oncelog.ReadCommitted, ReuseRecords: true,
+		})
+		if err != nil {
+			return errors.Join(err, producer.Close(ctx))
+		}
+		p.loops = append(p.loops, loop{producer, reader, groupName(i)})
+	}
+	return nil
+}
+
+// fill writes the input.
+func (p *pipeline) fill(ctx context.Context) error {
+	c, store := p.engine.config, p.engine.store
+	input, err := c.pipelineInput()
+	if err != nil {
+		return err
+	}
+	if err := store.CreateTopic(ctx, inputTopic, oncelog.TopicConfig{}); err != nil {
+		return err
+	}
+	for _, b := range input {
+		if _, err := store.Append(ctx, oncelog.TopicPartition{Topic: inputTopic}, b, oncelog.AppendOptions{NoWait: true}); err != nil {
+			return err
+		}
+	}
+	p.end = int64(len(input) * c.RecordsPerBatch)
+	return store.Sync(ctx)
+}
+
+func (p *pipeline) once(ctx context.Context, writer int, _ int64) (int64, error) {
+	c, l := p.engine.config, &p.loops[writer]
+	records, err := l.reader.Poll(ctx, c.RecordsPerBatch)
+	if err != nil {
+		return 0, err
+	}
+	err = l.producer.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error {
+		for i := range records {
+			if _, err := tx.Send(ctx, topicName, oncelog.Message{Value: records[i].Value}); err != nil {
+				return err
+			}
+		}
+		return tx.SendOffsets(ctx, l.group, l.reader.Offsets()...)
+	})
+	if err == nil && records[len(records)-1].Offset+1 == p.end {
+		err = l.reader.Seek(oncelog.TopicPartition{Topic: inputTopic}, 0)
+	}
+	return int64(len(records) * c.RecordBytes), err
+}
+
+func (p *pipeline) reset(ctx context.Context) error {
+	_, err := p.engine.reset(ctx)
+	return err
+}
+
+func (p *pipeline) close() (err error) {
+	for _, l := range p.loops {
+		l.reader.Close()
+		err = errors.Join(err, l.producer.Close(context.Background()))
+	}
+	return errors.Join(err, p.engine.close())
+}
+
+// rawPipeline is the job of a pipeline without a store. It copies a batch from memory, checks and decodes it, encodes
+// its values as a new batch, and writes that.
+type rawPipeline struct {
+	rawJob
+	config *Config
+	input  []batch.Batch
+	loops  []rawLoop
+}
+
+// rawLoop has the memory that a writer reuses.
+type rawLoop struct {
+	in, out batch.Batch
+	records batch.Records
+	builder batch.Builder
+}
+
+func (r *rawPipeline) open(ctx context.Context) (err error) {
+	if r.input, err = r.config.pipelineInput(); err != nil {
+		return err
+	}
+	r.loops = make([]rawLoop, r.config.Writers)
+	return r.sink.open(ctx)
+}
+
+func (r *rawPipeline) once(ctx context.Context, index int, n int64) (size int64, err error) {
+	l := &r.loops[index]
+	l.in = append(l.in[:0], r.input[n%int64(len(r.input))]...)
+	if err := l.in.CheckCRC(); err != nil {
+		return 0, err
+	}
+	l.records.Reset(l.in)
+	l.builder.Reset(l.out[:0], batch.Plain)
+	for l.records.Next() {
+		value := l.records.Record().Value
+		l.builder.Add(1, nil, value)
+		size += int64(len(value))
+	}
+	if l.out, err = l.builder.Finish(); err != nil {
+		return 0, err
+	}
+	return size, errors.Join(l.records.Err(), r.sink.append(ctx, writer{index: index}, l.out))
+}

@@ -1,0 +1,156 @@
+package measure
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/oncelog/oncelog/bench"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/measure/stats"
+)
+
+// operationNames say what the operations of each workload are. The others have none that people count.
+var operationNames = map[bench.Workload]string{
+	bench.Append: "appends", bench.Dedup: "appends", bench.Read: "reads", bench.Aborted: "reads",
+	bench.Txn: "transactions", bench.Pipeline: "transactions", bench.Offsets: "commits",
+}
+
+// figureNames describe the sides that are only one more figure of the engine.
+var figureNames = map[string]string{
+	"records": "records", "flushes": "flushes for each", "flusher": "serial work for each",
+	"processor": "per processor second", "memory": "memory",
+}
+
+// showWorkload prints the results of single workloads in words.
+func showWorkload(w io.Writer, r *bench.Report) {
+	for rest := r.Results; len(rest) > 0; {
+		n := 1
+		for n < len(rest) && rest[n].Name == rest[0].Name {
+			n++
+		}
+		showSides(w, rest[:n])
+		fmt.Fprintln(w)
+		rest = rest[n:]
+	}
+	limit := ""
+	for i := range r.Rows {
+		row := &r.Rows[i]
+		if row.Measured == nil || row.Reference == nil {
+			continue
+		}
+		text := rowText(row)
+		if row.Share != nil && row.Baseline != limit {
+			limit = row.Baseline
+			text += " The limit is " + limit + "."
+		}
+		writeWrapped(w, "", text, " ")
+	}
+}
+
+// showSides prints the results of one work: the engine with its further figures first, and then the other programs.
+func showSides(w io.Writer, results []bench.Result) {
+	title := results[0].What()
+	writeWrapped(w, "", strings.ToUpper(title[:1])+title[1:], " ")
+	hasHeadings := slices.ContainsFunc(results[1:], func(r bench.Result) bool { return figureNames[r.Side] == "" })
+	for i := range results {
+		r := &results[i]
+		name, indent := figureNames[r.Side], "  "
+		if hasHeadings {
+			indent = "    "
+		}
+		if name != "" {
+			showSpread(w, indent, name, r.Metric.Text, r.Samples)
+			continue
+		}
+		if hasHeadings {
+			fmt.Fprintf(w, "  %s\n", r.Who())
+		}
+		showFigures(w, indent, r)
+	}
+}
+
+// showFigures prints the rates and the latencies of a program.
+func showFigures(w io.Writer, indent string, r *bench.Result) {
+	operations := operationNames[r.Config.Workload]
+	switch {
+	case r.Metric == bench.MetricSeconds:
+		showSpread(w, indent, "time", r.Metric.Text, r.Samples)
+	case operations == "" && r.Latency == nil:
+		showSpread(w, indent, "throughput", r.Metric.Text, r.Samples)
+	case operations != "":
+		if r.Metric == bench.MetricRecords {
+			showSpread(w, indent, "records", r.Metric.Text, r.Samples)
+		}
+		showSpread(w, indent, operations, bench.MetricOps.Text, rates(r.Ops, r.Seconds))
+		if megabytes := medianRate(r.Bytes, r.Seconds) / 1e6; megabytes > 0 {
+			showLine(w, indent, "throughput", bench.MetricMBps.Text(megabytes))
+		}
+	}
+	showLatency(w, indent, "latency", r.Latency)
+}
+
+func showLine(w io.Writer, indent, name, text string) {
+	fmt.Fprintf(w, "%s%-20s %s\n", indent, name, text)
+}
+
+// showSpread prints the median and the range of some rounds.
+func showSpread(w io.Writer, indent, name string, text func(float64) string, rounds []float64) {
+	if len(rounds) == 0 {
+		return
+	}
+	line := fmt.Sprintf("%s (%s to %s in %s)", text(stats.Median(rounds)), text(slices.Min(rounds)), text(slices.Max(rounds)), counted(len(rounds), "round"))
+	if (&bench.Result{Samples: rounds}).Noisy() {
+		line += "  noisy"
+	}
+	showLine(w, indent, name, line)
+}
+
+func showLatency(w io.Writer, indent, name string, l *bench.Latency) {
+	if text := bench.MetricP50.Text; l != nil {
+		showLine(w, indent, name, fmt.Sprintf("p50 %s, p99 %s, p99.9 %s, max %s", text(l.P50), text(l.P99), text(l.P999), text(l.Max)))
+	}
+}
+
+// rowText returns a comparison of two programs as a sentence.
+func rowText(row *bench.Row) string {
+	what := row.What
+	if measured, rest, found := strings.Cut(what, " against "+row.ReferenceKind); found {
+		who := func(side string) string { return (&bench.Result{Side: side}).Who() }
+		what = who(measured) + ", compared with " + who(row.ReferenceKind) + rest
+	}
+	figures := row.Metric.Text(*row.Measured) + " and " + row.Metric.Text(*row.Reference)
+	if row.Metric == bench.MetricP50 {
+		figures = "median latencies of " + figures
+	}
+	if row.Share != nil {
+		figures += ", which is " + shareText(*row.Share) + " of the limit"
+	}
+	return what + ": " + figures + "."
+}
+
+// workloadNotes returns what a reader must know before relying on the figures.
+func workloadNotes(r *bench.Report) (notes string) {
+	if others := r.Others(); others > bench.BusyShare {
+		notes += fmt.Sprintf("Other programs used %.0f%% of the processors during this run.\n", 100*others)
+	}
+	first := &r.Results[0]
+	if c := &first.Config; c.Length > defaultLength && c.Workload != bench.Recovery && slices.Max(first.Seconds) < c.Length.Seconds()/2 {
+		notes += fmt.Sprintf("The rounds ended early, after %s each. Raise --bytes for rounds of %v.\n", bench.SizeText(c.Bytes), c.Length)
+	}
+	return notes
+}
+
+// showSecond returns a function that prints a line for each second of a long run. operations says what they are.
+func showSecond(stderr io.Writer, progress *ui.Progress, operations string) func(bench.Second) {
+	return func(s bench.Second) {
+		p99 := "-"
+		if s.P99 > 0 {
+			p99 = bench.MetricP99.Text(s.P99)
+		}
+		progress.Done()
+		fmt.Fprintf(stderr, "%5d s  %12s %s/s  %12s  p99 %s\n",
+			s.Number, strings.TrimSuffix(bench.MetricOps.Text(s.Rate), "/s"), operations, bench.MetricMBps.Text(s.MBps), p99)
+	}
+}

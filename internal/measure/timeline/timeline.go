@@ -1,0 +1,137 @@
+// Package timeline measures the rate and the latency in each second of a long benchmark.
+package timeline
+
+import (
+	"sync"
+	"time"
+
+	"github.com/HdrHistogram/hdrhistogram-go"
+)
+
+// LongRun is the planned time of all rounds from which a benchmark has a timeline.
+const LongRun = 10 * time.Second
+
+// Second has the figures of one second of a benchmark.
+type Second struct {
+	Number int     // from 1; only the time of the measured rounds counts
+	Rate   float64 // operations per second
+	MBps   float64
+	P99    float64 // in µs; 0: no operation has ended, or none was timed
+}
+
+// shards is how many workers can count without waiting for each other.
+const shards = 16
+
+const latencyMax = time.Hour
+
+// Meter counts operations while During runs. A nil Meter counts nothing.
+type Meter struct {
+	report func(Second)
+	shards [shards]shard
+
+	// Only During and its goroutine use these.
+	seconds []Second
+	begun   time.Duration // the part of the next second that earlier calls of During have taken
+	merged  *hdrhistogram.Histogram
+}
+
+type shard struct {
+	mu         sync.Mutex // guards all below
+	ops, bytes int64
+	latencies  *hdrhistogram.Histogram
+	_          [96]byte // keeps other shards out of its cache lines
+}
+
+func newHistogram() *hdrhistogram.Histogram { return hdrhistogram.New(1, int64(latencyMax), 2) }
+
+// New returns a Meter that calls report after each second, unless report is nil. It returns nil if the planned time
+// of the benchmark is less than LongRun.
+func New(planned time.Duration, report func(Second)) *Meter {
+	if planned < LongRun {
+		return nil
+	}
+	m := &Meter{report: report, merged: newHistogram()}
+	for i := range m.shards {
+		m.shards[i].latencies = newHistogram()
+	}
+	return m
+}
+
+// Add counts operations of a worker, and one latency unless that is 0. It is safe for concurrent use.
+func (m *Meter) Add(worker int, ops, bytes int64, latency time.Duration) {
+	if m == nil {
+		return
+	}
+	s := &m.shards[worker%shards]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ops += ops
+	s.bytes += bytes
+	if latency > 0 {
+		_ = s.latencies.RecordValue(int64(min(latency, latencyMax))) // It cannot be out of range.
+	}
+}
+
+// During lets the time run until work returns. A timer ends each second, so a stall shows while it lasts.
+func (m *Meter) During(work func()) {
+	if m == nil {
+		work()
+		return
+	}
+	done := make(chan struct{})
+	var ticking sync.WaitGroup
+	began := time.Now().Add(-m.begun)
+	ticking.Go(func() {
+		for {
+			select {
+			case <-done:
+				m.begun = time.Since(began)
+				return
+			case <-time.After(time.Second - time.Since(began)):
+				now := time.Now()
+				m.endSecond(now.Sub(began))
+				began = now
+			}
+		}
+	})
+	work()
+	close(done)
+	ticking.Wait()
+}
+
+func (m *Meter) endSecond(length time.Duration) {
+	second := Second{Number: len(m.seconds) + 1}
+	m.merged.Reset()
+	for i := range m.shards {
+		s := &m.shards[i]
+		s.mu.Lock()
+		second.Rate += float64(s.ops) / length.Seconds()
+		second.MBps += float64(s.bytes) / 1e6 / length.Seconds()
+		m.merged.Merge(s.latencies)
+		s.ops, s.bytes = 0, 0
+		s.latencies.Reset()
+		s.mu.Unlock()
+	}
+	second.P99 = float64(m.merged.ValueAtPercentile(99)) / 1e3
+	m.seconds = append(m.seconds, second)
+	if m.report != nil {
+		m.report(second)
+	}
+}
+
+// Seconds returns the complete seconds so far.
+func (m *Meter) Seconds() []Second {
+	if m == nil {
+		return nil
+	}
+	return m.seconds
+}
+
+// Percentiles returns the latencies in µs that a page plots, by percentile. at returns the latency of one.
+func Percentiles(at func(percent float64) float64) map[float64]float64 {
+	all := map[float64]float64{}
+	for _, percent := range []float64{50, 75, 90, 95, 99, 99.5, 99.9, 99.95, 99.99} {
+		all[percent] = at(percent)
+	}
+	return all
+}

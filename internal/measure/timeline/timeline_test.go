@@ -1,0 +1,51 @@
+package timeline
+
+import (
+	"math"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestMeter_ShowsAStallAndSkipsPauses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		reported := 0
+		m := New(LongRun, func(Second) { reported++ })
+		work := func(n int, latency time.Duration) {
+			for i := range n {
+				time.Sleep(latency)
+				m.Add(i, 2, 1000, latency)
+			}
+		}
+		m.During(func() {
+			time.Sleep(time.Millisecond) // No operation ends together with a second.
+			work(50, 10*time.Millisecond)
+		})
+		time.Sleep(time.Minute)
+		m.During(func() {
+			work(49, 10*time.Millisecond)
+			work(1, 1500*time.Millisecond)
+			time.Sleep(700 * time.Millisecond)
+		})
+		want := []Second{{1, 198, 0.099, 10_000}, {2, 0, 0, 0}, {3, 2, 0.001, 1_500_000}}
+		got := m.Seconds()
+		if len(got) != len(want) || reported != len(want) {
+			t.Fatalf("got %v in %d reports, want %v", got, reported, want)
+		}
+		isNear := func(a, b float64) bool { return math.Abs(a-b) <= b/100 }
+		for i, w := range want {
+			if g := got[i]; g.Number != w.Number || !isNear(g.Rate, w.Rate) || !isNear(g.MBps, w.MBps) || !isNear(g.P99, w.P99) {
+				t.Errorf("got %+v, want %+v", g, w)
+			}
+		}
+	})
+}
+
+func TestMeter_ShortRunHasNone(t *testing.T) {
+	m, worked := New(LongRun-1, nil), false
+	m.During(func() { worked = true })
+	m.Add(0, 1, 1, 1)
+	if !worked || m.Seconds() != nil {
+		t.Errorf("the work has run: %v; the seconds are %v", worked, m.Seconds())
+	}
+}
