@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -47,6 +48,7 @@ type answer struct {
 	Bytes      int64
 	Elapsed    time.Duration
 	Latency    []byte  // an encoded histogram, in ns; nil: not measured
+	Passed     int64   // bytes that the process gave to the kernel during a round; -1: unknown
 	Others     float64 // share of the processors that other programs used
 }
 
@@ -172,6 +174,7 @@ func (c *child) round(ctx context.Context, length time.Duration) (answer, error)
 	}
 	writers := make([]writer, c.work.Writers)
 	var running sync.WaitGroup
+	passedBefore, isCounted := bytesPassed()
 	start := time.Now()
 	for i := range writers {
 		w := &writers[i]
@@ -183,7 +186,10 @@ func (c *child) round(ctx context.Context, length time.Duration) (answer, error)
 	}
 	running.Wait()
 	err := c.subject.finish(ctx)
-	a := answer{Elapsed: time.Since(start)}
+	a := answer{Elapsed: time.Since(start), Passed: -1}
+	if passed, ok := bytesPassed(); ok && isCounted {
+		a.Passed = passed - passedBefore
+	}
 	for i := range writers {
 		w := &writers[i]
 		err = errors.Join(err, w.err)
@@ -198,6 +204,15 @@ func (c *child) round(ctx context.Context, length time.Duration) (answer, error)
 		a.Latency, err = writers[0].latency.Encode(hdrhistogram.V2CompressedEncodingCookieBase)
 	}
 	return a, err
+}
+
+// bytesPassed returns how many bytes the process has passed to write and similar system calls, if Linux counts them.
+func bytesPassed() (passed int64, ok bool) {
+	text, err := os.ReadFile("/proc/self/io")
+	if err == nil {
+		_, err = fmt.Sscanf(string(text), "rchar: %d\nwchar: %d", new(int64), &passed)
+	}
+	return passed, err == nil
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

@@ -54,6 +54,9 @@ func (p *peer) forgets() bool { return p.kept == keptNothing }
 // oursName is the name of the first of the peers.
 const oursName = "oncelog"
 
+// logDataName is the name of the peer whose unwritten bytes are reported.
+const logDataName = "pebbledb"
+
 // laterName is the name of the peer with which the first scan in a process is compared.
 const laterName = "later"
 

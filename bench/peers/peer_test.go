@@ -154,3 +154,22 @@ func TestMeasure_Interrupted(t *testing.T) {
 		t.Errorf("left %v, %v", left, err)
 	}
 }
+
+func TestAdd_UnwrittenShare(t *testing.T) {
+	p, burst := &process{peer: &peer{name: logDataName}}, &work{Kind: appends}
+	for _, passed := range []int64{750, -1, 1100} {
+		if err := p.add(burst, &answer{Operations: 1, Bytes: 1000, Elapsed: 1, Passed: passed}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := p.result.Costs[unwritten]; len(got) != 2 || got[0] != 25 || got[1] != 0 {
+		t.Errorf("got %v, want 25 and 0", got)
+	}
+	before, isCounted := bytesPassed()
+	if err := os.WriteFile(t.TempDir()+"/file", make([]byte, 5000), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if after, _ := bytesPassed(); isCounted && after < before+5000 {
+		t.Errorf("the count has gone from %d to %d", before, after)
+	}
+}

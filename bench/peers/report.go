@@ -41,6 +41,10 @@ func (w *work) config(p *peer) bench.Config {
 	return c
 }
 
+// unwritten is the least share of a burst that Pebble's LogData has not written when its round ends. Nothing waits
+// for these bytes, so they make it look faster.
+const unwritten bench.Metric = "% unwritten"
+
 // add adds a round to the result.
 func (p *process) add(w *work, a *answer) error {
 	r, seconds := &p.result, a.Elapsed.Seconds()
@@ -55,6 +59,10 @@ func (p *process) add(w *work, a *answer) error {
 	r.Samples, r.Seconds = append(r.Samples, value), append(r.Seconds, seconds)
 	r.Ops, r.Bytes = append(r.Ops, a.Operations), append(r.Bytes, a.Bytes)
 	r.Others = append(r.Others, a.Others)
+	if p.peer.name == logDataName && w.Kind == appends && !w.Flush && a.Passed >= 0 {
+		share := 100 * max(1-float64(a.Passed)/float64(a.Bytes), 0)
+		r.Costs = map[bench.Metric][]float64{unwritten: append(r.Costs[unwritten], share)}
+	}
 	if a.Latency == nil {
 		return nil
 	}
@@ -198,6 +206,11 @@ func writeTables(out io.Writer, r *bench.Report) error {
 		if lines := tables[i].lines(r); len(lines) > 1 {
 			fmt.Fprintln(out)
 			report.WriteAligned(out, lines)
+		}
+	}
+	for i := range r.Results {
+		if one := &r.Results[i]; one.Cost(unwritten) >= 1 {
+			fmt.Fprintf(out, "\n%s: %s had not written %.0f %% of its bytes when a round ended.", one.Name, one.Side, one.Cost(unwritten))
 		}
 	}
 	if others := r.Others(); others > bench.BusyShare {

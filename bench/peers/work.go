@@ -59,6 +59,7 @@ var works = []work{
 	{Name: "all/100B", What: "no flush, 1 writer, 100 B, 16 batches a call", Kind: appends, Call: bench.CallAll, Size: 100, Writers: 1, Bytes: roundBytes},
 	{Name: "draft/100B", What: "no flush, 1 writer, 100 B, built in place", Kind: appends, Call: bench.CallDraft, Size: 100, Writers: 1, Bytes: roundBytes},
 	{Name: "draft/1KiB", What: "no flush, 1 writer, 1 KiB, built in place", Kind: appends, Call: bench.CallDraft, Size: 1 << 10, Writers: 1, Bytes: roundBytes, Goal: 1.5, Headline: true},
+	{Name: "draft/64KiB", What: "no flush, 1 writer, 64 KiB, built in place", Kind: appends, Call: bench.CallDraft, Size: 64 << 10, Writers: 1, Bytes: roundBytes},
 	{Name: "buffered/100B", What: "buffered, 1 writer, 100 B", Kind: appends, Buffered: true, Size: 100, Writers: 1, Bytes: roundBytes, Goal: 1.1},
 	{Name: "buffered/1KiB", What: "buffered, 1 writer, 1 KiB", Kind: appends, Buffered: true, Size: 1 << 10, Writers: 1, Bytes: roundBytes, Goal: 1.1},
 	{Name: "flush/100B", What: "flush each, 1 writer, 100 B", Kind: appends, Flush: true, Size: 100, Writers: 1, Bytes: roundBytes, Timed: true, Goal: 0.95, Bare: true},

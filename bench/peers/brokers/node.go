@@ -74,8 +74,13 @@ func (n *node) ready(ctx context.Context) error {
 // client returns a client with these options. It retries a connection at once, so that a start
 // is measured exactly.
 func (n *node) client(o ...kgo.Opt) (*kgo.Client, error) {
-	return kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(n.address), kgo.RetryBackoffFn(func(int) time.Duration { return 2 * time.Millisecond }),
-		kgo.MetadataMinAge(100 * time.Millisecond)}, o...)...)
+	return kgo.NewClient(n.options(o...)...)
+}
+
+// options returns those of a client of the node that retries quickly, followed by some more.
+func (n *node) options(more ...kgo.Opt) []kgo.Opt {
+	return append([]kgo.Opt{kgo.SeedBrokers(n.address), kgo.RetryBackoffFn(func(int) time.Duration { return 2 * time.Millisecond }),
+		kgo.MetadataMinAge(100 * time.Millisecond)}, more...)
 }
 
 // end sends a signal and waits for the end of the process, if it runs.

@@ -33,6 +33,7 @@ const (
 var works = []work{
 	{"transactions-1", false, func(m *measurement, ctx context.Context) error { return m.transactions(ctx, 1) }},
 	{"transactions-64", false, func(m *measurement, ctx context.Context) error { return m.transactions(ctx, 64) }},
+	{"pipeline", false, (*measurement).pipeline},
 	{"throughput", false, (*measurement).throughput},
 	{"franz-defaults", false, (*measurement).franzDefaults},
 	{"lean-plain", false, (*measurement).leanPlain},

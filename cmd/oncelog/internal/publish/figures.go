@@ -72,6 +72,9 @@ func (m *measurement) addReport(step *reference.Step, command int, r *bench.Repo
 		case r.Profile == "peers" && one.P999 != nil:
 			m.add(step.Label, name+"/p99.9", side, bench.MetricP999, one.P999...)
 		}
+		if shares := one.Costs["% unwritten"]; shares != nil {
+			m.add(step.Label, name+"/unwritten", side, "%", shares...)
+		}
 		m.add(step.Label, name, side, one.Metric, one.Samples...)
 	}
 }
@@ -147,7 +150,7 @@ func (f *figure) fill(t *reference.Table, row *reference.Row) {
 // chooseUnit returns the unit in which the page shows a value, and the factor that converts to it.
 func chooseUnit(m bench.Metric, value float64) (unit string, factor float64) {
 	switch {
-	case m == bench.MetricOps:
+	case m == bench.MetricOps, m == bench.MetricRecords:
 		return "/s", 1
 	case m == bench.MetricSeconds:
 		factor = 1
