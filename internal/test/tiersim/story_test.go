@@ -96,16 +96,20 @@ func TestStories(t *testing.T) {
 		if i%sample.Size(1, 7) != 0 {
 			continue
 		}
-		h := &history{seed: uint64(i), keep: true, rng: rand.New(rand.NewPCG(uint64(i), 11)), now: 1_800_000_000_000}
-		v := rig.Guard(h.seed, &h.trace, func() {
-			h.begin()
-			h.sites[0].rehearse(h.seed, s.run)
-			h.sites[0].abandon()
-		})
-		if v != nil {
+		if v := s.play(uint64(i)); v != nil {
 			t.Errorf("%+v: %s\n%s", s, v.What, strings.Join(v.Trace, "\n"))
 		}
 	}
+}
+
+// play runs the story on a small store.
+func (s story) play(seed uint64) *rig.Violation {
+	h := &history{seed: seed, keep: true, rng: rand.New(rand.NewPCG(seed, 11)), now: 1_800_000_000_000}
+	return rig.Guard(h.seed, &h.trace, func() {
+		h.begin()
+		h.sites[0].rehearse(h.seed, s.run)
+		h.sites[0].abandon()
+	})
 }
 
 func (s story) run(e *emergency) {
@@ -166,6 +170,8 @@ func (s story) run(e *emergency) {
 	switch {
 	case (s.loss != none || s.isKept()) && !stays:
 		e.fail("the point %s had the last copy of records, and has expired", point)
+	case s.loss == setBack && !s.restart && s.trouble == none && e.id() == id:
+		e.fail("the store has opened with a shorter log than its point, and keeps its id")
 	case s.loss != none:
 		e.restore(point, []model{later}).abandonAndForget()
 	case e.id() != id, stays && !s.isKept() && !s.isInDoubt():
