@@ -10,11 +10,14 @@ import (
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
 )
 
-// transfers are the ways in which a node takes partitions from another one. Each returns that node before it begins.
+// transfers are the ways in which a node takes partitions from another one. Each returns that node, whose store
+// hangs once the transfer has begun.
 var transfers = map[string]func(w *world) (*model, *process){
 	"copy": func(w *world) (*model, *process) {
 		m, away := absence(w)
-		return m, w.boot(away)
+		p := w.boot(away)
+		p.hangsAtCopy = true
+		return m, p
 	},
 	"repair": func(w *world) (*model, *process) {
 		m, _ := running3(w)
@@ -23,16 +26,21 @@ var transfers = map[string]func(w *world) (*model, *process){
 		victim.stop() // so that the records are read from their file
 		p := w.boot(victim.machine)
 		w.awaitSync()
+		p.hangsAtCopy = true
 		p.failRead(events[1])
 		return m, p
 	},
 }
 
-// holdTransfer makes the store of a node wait before its next request, as long local work does.
-func (p *process) holdTransfer() {
-	p.events = nil
-	p.w.await(time.Minute, "the transfer begins", func() bool { return p.saw(node.EventCopy, "copies the") })
-	p.hangs = hangsStore
+// holdCopy makes the store of a node wait before its next request if a transfer has begun, as long local work does.
+func (p *process) holdCopy(e node.Event) {
+	if p.hangsAtCopy && e.Kind == node.EventCopy && strings.Contains(e.String(), "copies the") {
+		p.hangsAtCopy, p.hangs = false, hangsStore
+	}
+}
+
+func (p *process) awaitHold() {
+	p.w.await(time.Minute, "the transfer begins", func() bool { return p.hangs == hangsStore })
 }
 
 func (w *world) hasDroppedTarget() bool {
@@ -44,7 +52,7 @@ func TestTransfer_TargetWorksForMinutes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			play(t, func(w *world) {
 				m, p := begin(w)
-				p.holdTransfer()
+				p.awaitHold()
 				w.sleep(4 * protocol.StreamTimeout)
 				p.hangs = hangsNot
 				m.check()
@@ -61,7 +69,7 @@ func TestTransfer_TargetThatIsGoneIsDropped(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			play(t, func(w *world) {
 				m, p := begin(w)
-				p.holdTransfer()
+				p.awaitHold()
 				w.sleep(protocol.StreamTimeout)
 				p.paused = true
 				w.sleep(protocol.StreamTimeout + time.Second)

@@ -90,6 +90,7 @@ type process struct {
 	dead, paused bool
 	syncFailed   bool          // a write-back has failed, and the process will be killed
 	syncTime     time.Duration // of each sync of the Raft log and the node file
+	hangsAtCopy  bool          // see holdCopy
 	hangs        hang
 	losesPower   bool     // when it dies
 	missed       []func() // while it was paused
@@ -250,6 +251,7 @@ func (w *world) tryBoot(m *machine) (*process, error) {
 				m.events = append(m.events, e)
 				w.counts.count(e)
 				p.noticeCopy(e)
+				p.holdCopy(e)
 				w.note("node %d: %v", m.number, e)
 			}
 		}}
