@@ -3,6 +3,9 @@ package oncelog
 import (
 	"bytes"
 	"context"
+	"slices"
+
+	"github.com/oncelog/oncelog/batch"
 )
 
 // Poll returns the next records, at least one and at most limit. It waits only if there is
@@ -28,13 +31,16 @@ func (r *Reader) Poll(ctx context.Context, limit int) ([]Record, error) {
 		return nil, err
 	}
 	result := r.polls.begin(limit, r.options.ReuseRecords && !r.guard.overlapped.Load())
-	result.add(&l.record)
-	for len(result.records) < limit {
-		found, err := r.deliver(&l)
-		if err != nil || !found {
-			break // The next call returns the error again.
+	for found := true; found; {
+		s := r.reading[r.current] // It has just delivered a record, and mostly has the next ones too.
+		result.add(s.TopicPartition, s.view.Record())
+		for len(result.records) < limit && s.view.Next() {
+			result.add(s.TopicPartition, s.view.Record())
 		}
-		result.add(&l.record)
+		if len(result.records) >= limit {
+			break
+		}
+		found, _ = r.deliver(&l) // The next call returns the error again.
 	}
 	return r.polls.end(result), nil
 }
@@ -84,15 +90,19 @@ const (
 )
 
 // add appends a copy of a record.
-func (p *pollResult) add(record *Record) {
-	p.records = append(p.records, *record)
-	c := &p.records[len(p.records)-1]
-	c.Key = p.clone(c.Key)
-	c.Value = p.clone(c.Value)
+func (p *pollResult) add(tp TopicPartition, from *batch.Record) {
+	n := len(p.records)
+	p.records = slices.Grow(p.records, 1)[:n+1]
+	c := &p.records[n] // Each field is stored once.
+	c.TopicPartition = tp
+	c.Offset = from.Offset
+	c.Timestamp = from.Timestamp
+	c.Key = p.clone(from.Key)
+	c.Value = p.clone(from.Value)
 	if p.isReused {
-		c.Headers, p.block = c.Headers.CloneTo(p.block)
+		c.Headers, p.block = from.Headers.CloneTo(p.block)
 	} else {
-		c.Headers = c.Headers.Clone()
+		c.Headers = from.Headers.Clone()
 	}
 }
 
