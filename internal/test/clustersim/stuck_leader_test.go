@@ -2,6 +2,7 @@ package clustersim
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -24,6 +25,17 @@ func (w *world) term() (term int32) {
 		term = max(term, p.node.Status().Term)
 	}
 	return term
+}
+
+// leaders returns how many terms have had a leader. A split vote uses up a term without one.
+func (w *world) leaders() int {
+	terms := map[string]bool{}
+	for _, line := range w.trace {
+		if _, term, found := strings.Cut(line, "is the leader in term "); found {
+			terms[term] = true
+		}
+	}
+	return len(terms)
 }
 
 // The heartbeats of the leader arrive, and its entries do not. The fault then moves to each new leader.
@@ -99,11 +111,11 @@ func TestStuckLeader_StaysWithoutAnotherMajority(t *testing.T) {
 
 // Every node needs the same long time to pass a large entry on.
 func TestSlowCluster_KeepsItsLeader(t *testing.T) {
-	for delay, changesMax := range map[time.Duration]int32{8 * time.Second: 0, 15 * time.Second: 1, 35 * time.Second: 2} {
+	for delay, changesMax := range map[time.Duration]int{8 * time.Second: 0, 15 * time.Second: 1, 35 * time.Second: 2} {
 		t.Run(fmt.Sprint(delay), func(t *testing.T) {
 			play(t, func(w *world) {
 				m, p := running3(w)
-				first := w.term()
+				first := w.leaders()
 				type attempt struct {
 					term  int32
 					write int
@@ -123,7 +135,7 @@ func TestSlowCluster_KeepsItsLeader(t *testing.T) {
 					p.write(events[0], "", 20_000)
 					w.sleep(time.Duration(now.write) * time.Minute)
 				}
-				if changes := w.term() - first; changes > changesMax {
+				if changes := w.leaders() - first; changes > changesMax {
 					w.fail("the leader has changed %d times, want at most %d", changes, changesMax)
 				}
 				w.drops = nil
