@@ -41,8 +41,8 @@ func TestSeriesCharts(t *testing.T) {
 		if len(got) != c.charts || (c.charts > 0 && got[0] != c.first) {
 			t.Errorf("charts %q, want %d, beginning with %q", got, c.charts, c.first)
 		}
-		if n := strings.Count(string(pageOf(t, &Page{Report: r})), `role="img"`); n != c.charts+1 {
-			t.Errorf("%s: the page has %d charts, want %d and that of the percentiles", c.first, n, c.charts)
+		if n := strings.Count(string(pageOf(t, &Page{Report: r})), `role="img"`); n != c.charts+len(percentileCharts(r)) {
+			t.Errorf("%s: the page has %d charts, want %d besides those of percentiles", c.first, n, c.charts)
 		}
 	}
 }

@@ -28,6 +28,7 @@ func parsed(t *testing.T, words []string, flag string, values ...string) (value,
 	if err != nil {
 		t.Fatal(err)
 	}
+	cmd.PreRunE = nil
 	cmd.Args, cmd.RunE = cobra.ArbitraryArgs, func(cmd *cobra.Command, _ []string) error {
 		value = cmd.Flag(flag).Value.String()
 		return nil

@@ -72,14 +72,16 @@ func (r *benchRun) flags(cmd *cobra.Command) {
 	r.commonFlags(cmd)
 	f := cmd.Flags()
 	f.BoolVar(&r.config.Direct, "direct", false, "open the store without the write buffer and the journal")
-	f.Func("parallel-journal", "turn the journal's path for many cores `on` or off (default on from eight cores)", func(text string) error {
-		on, known := map[string]bool{"on": true, "true": true, "off": false, "false": false}[text]
-		if !known {
-			return errors.New("want on or off")
+	parallel := f.String("parallel-journal", "", "turn the journal's path for many cores on or off (default on from eight cores)")
+	ui.CompleteChoices(cmd, "parallel-journal", "on", "off")
+	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
+		choices := map[string]*bool{"": nil, "on": new(true), "true": new(true), "off": new(false), "false": new(false)}
+		var known bool
+		if r.config.ParallelJournal, known = choices[*parallel]; !known {
+			return ui.UsageError(cmd, fmt.Errorf("--parallel-journal is %q, want on or off", *parallel))
 		}
-		r.config.ParallelJournal = &on
 		return nil
-	})
+	}
 	f.IntVar(&r.config.Rounds, "rounds", 0, "number of rounds (default 5, or as the suite chooses)")
 	f.DurationVar(&r.config.Length, "length", 0, "length of a round (default 1s, or as the suite chooses)")
 	f.Var(ui.SizeFlag{Size: &r.config.Bytes}, "bytes", "maximum bytes per round; for read, aborted and recovery, "+
