@@ -148,10 +148,6 @@ type Config struct {
 	isRun bool            // Run measures operations, so a long run has a timeline
 }
 
-// Second has the figures of one second of a long run: its Number from 1, its Rate in operations per second, its
-// throughput in MBps, and its P99 latency in µs, which is 0 if no operation was timed.
-type Second = timeline.Second
-
 // ErrInvalidConfig: the configuration is not valid. The text says what to change.
 var ErrInvalidConfig = errors.New("bench: invalid configuration")
 

@@ -44,10 +44,10 @@ func TestRounds_OnlyTheEngineFeedsTheTimeline(t *testing.T) {
 		t.Fatal(err)
 	}
 	meter := all[0].meter
-	for len(meter.Seconds()) == 0 {
+	for len(all[0].seconds) == 0 {
 		meter.During(func() { time.Sleep(100 * time.Millisecond) })
 	}
-	if s := meter.Seconds()[0]; s.Rate <= 0 || s.Rate > float64(all[0].samples[0].ops) || s.P99 <= 0 || all[1].meter != nil {
+	if s := all[0].seconds[0]; s.Rate <= 0 || s.Rate > float64(all[0].samples[0].ops) || s.P99 <= 0 || all[1].meter != nil {
 		t.Errorf("the first second is %+v, and the engine has made %d appends", s, all[0].samples[0].ops)
 	}
 }

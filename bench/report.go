@@ -81,6 +81,14 @@ type Result struct {
 	Percentiles map[float64]float64 `json:"-"`
 }
 
+// Second has the figures of one second of a long run.
+type Second struct {
+	Number int     // from 1; only the time of the engine's rounds counts
+	Rate   float64 // operations per second
+	MBps   float64
+	P99    float64 // latency in µs; 0: no operation has ended, or none was timed
+}
+
 // Cost returns the median of one of the Costs, for each operation.
 func (r *Result) Cost(m Metric) float64 { return stats.Median(r.Costs[m]) }
 
@@ -145,7 +153,7 @@ func (r *Report) add(c *Config, all []series, interrupted bool) {
 		}
 		result := Result{
 			Name: s.params, Side: s.name, Config: *c, Rounds: len(s.samples), Metric: s.metric,
-			Samples: s.values(s.metric), Seconds: s.values(MetricSeconds), Interrupted: interrupted, Timeline: s.meter.Seconds(),
+			Samples: s.values(s.metric), Seconds: s.values(MetricSeconds), Interrupted: interrupted, Timeline: s.seconds,
 		}
 		result.Measured = spreadOf(result.Samples)
 		for _, one := range s.samples {

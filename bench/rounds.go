@@ -101,6 +101,7 @@ type series struct {
 	namedSide
 	samples []sample
 	meter   *timeline.Meter // nil: it has no timeline
+	seconds []Second
 }
 
 func (s *series) values(m Metric) []float64 {
@@ -120,7 +121,12 @@ func runRounds(ctx context.Context, c *Config, sides ...namedSide) (_ []series, 
 		all[i].namedSide = one
 	}
 	if c.isRun {
-		all[0].meter = timeline.New(time.Duration(c.Rounds)*c.Length, c.EachSecond)
+		all[0].meter = timeline.New(time.Duration(c.Rounds)*c.Length, func(s timeline.Second) {
+			all[0].seconds = append(all[0].seconds, Second(s))
+			if c.EachSecond != nil {
+				c.EachSecond(Second(s))
+			}
+		})
 	}
 	defer func() {
 		for i := range all {

@@ -11,12 +11,10 @@ import (
 // LongRun is the planned time of all rounds from which a benchmark has a timeline.
 const LongRun = 10 * time.Second
 
-// Second has the figures of one second of a benchmark.
+// Second is bench.Second.
 type Second struct {
-	Number int     // from 1; only the time of the measured rounds counts
-	Rate   float64 // operations per second
-	MBps   float64
-	P99    float64 // in µs; 0: no operation has ended, or none was timed
+	Number          int
+	Rate, MBps, P99 float64
 }
 
 // shards is how many workers can count without waiting for each other.
@@ -30,7 +28,7 @@ type Meter struct {
 	shards [shards]shard
 
 	// Only During and its goroutine use these.
-	seconds []Second
+	seconds int
 	begun   time.Duration // the part of the next second that earlier calls of During have taken
 	merged  *hdrhistogram.Histogram
 }
@@ -44,7 +42,7 @@ type shard struct {
 
 func newHistogram() *hdrhistogram.Histogram { return hdrhistogram.New(1, int64(latencyMax), 2) }
 
-// New returns a Meter that calls report after each second, unless report is nil. It returns nil if the planned time
+// New returns a Meter that calls report after each second. It returns nil if the planned time
 // of the benchmark is less than LongRun.
 func New(planned time.Duration, report func(Second)) *Meter {
 	if planned < LongRun {
@@ -100,7 +98,8 @@ func (m *Meter) During(work func()) {
 }
 
 func (m *Meter) endSecond(length time.Duration) {
-	second := Second{Number: len(m.seconds) + 1}
+	m.seconds++
+	second := Second{Number: m.seconds}
 	m.merged.Reset()
 	for i := range m.shards {
 		s := &m.shards[i]
@@ -113,18 +112,7 @@ func (m *Meter) endSecond(length time.Duration) {
 		s.mu.Unlock()
 	}
 	second.P99 = float64(m.merged.ValueAtPercentile(99)) / 1e3
-	m.seconds = append(m.seconds, second)
-	if m.report != nil {
-		m.report(second)
-	}
-}
-
-// Seconds returns the complete seconds so far.
-func (m *Meter) Seconds() []Second {
-	if m == nil {
-		return nil
-	}
-	return m.seconds
+	m.report(second)
 }
 
 // Percentiles returns the latencies in µs that a page plots, by percentile. at returns the latency of one.

@@ -9,8 +9,8 @@ import (
 
 func TestMeter_ShowsAStallAndSkipsPauses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		reported := 0
-		m := New(LongRun, func(Second) { reported++ })
+		var got []Second
+		m := New(LongRun, func(s Second) { got = append(got, s) })
 		work := func(n int, latency time.Duration) {
 			for i := range n {
 				time.Sleep(latency)
@@ -28,9 +28,8 @@ func TestMeter_ShowsAStallAndSkipsPauses(t *testing.T) {
 			time.Sleep(700 * time.Millisecond)
 		})
 		want := []Second{{1, 198, 0.099, 10_000}, {2, 0, 0, 0}, {3, 2, 0.001, 1_500_000}}
-		got := m.Seconds()
-		if len(got) != len(want) || reported != len(want) {
-			t.Fatalf("got %v in %d reports, want %v", got, reported, want)
+		if len(got) != len(want) {
+			t.Fatalf("got %v, want %v", got, want)
 		}
 		isNear := func(a, b float64) bool { return math.Abs(a-b) <= b/100 }
 		for i, w := range want {
@@ -45,7 +44,7 @@ func TestMeter_ShortRunHasNone(t *testing.T) {
 	m, worked := New(LongRun-1, nil), false
 	m.During(func() { worked = true })
 	m.Add(0, 1, 1, 1)
-	if !worked || m.Seconds() != nil {
-		t.Errorf("the work has run: %v; the seconds are %v", worked, m.Seconds())
+	if !worked || m != nil {
+		t.Errorf("the work has run: %v; the meter is %v", worked, m)
 	}
 }

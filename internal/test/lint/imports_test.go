@@ -28,6 +28,7 @@ var (
 		"broker/examples/minibroker":    {"github.com/twmb/franz-go/pkg/kbin"},
 		"internal/basics/bandwidth":     {"golang.org/x/time/rate"},
 		"internal/measure/loadgen":      {"github.com/twmb/franz-go", "github.com/HdrHistogram/hdrhistogram-go"},
+		"internal/measure/timeline":     {"github.com/HdrHistogram/hdrhistogram-go"},
 		"internal/test/tierbench":       {"github.com/aws/aws-sdk-go-v2"},
 		"log/bucket/s3bucket":           {"github.com/aws/aws-sdk-go-v2", "github.com/aws/smithy-go"},
 		"broker/internal/bearer":        {"github.com/go-jose/go-jose/v4"},

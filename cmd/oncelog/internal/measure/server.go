@@ -213,10 +213,15 @@ func (s *serverRun) run(cmd *cobra.Command, current func() []*serverLoad) error 
 	progress := ui.NewProgress(cmd.ErrOrStderr())
 	for i := 0; i < len(loads) && err == nil; i++ {
 		var rounds []serverRound
-		meter := timeline.New(time.Duration(s.rounds)*s.length, showSecond(cmd.ErrOrStderr(), progress, loads[i].operations()))
+		var seconds []bench.Second
+		show := showSecond(cmd.ErrOrStderr(), progress, loads[i].operations())
+		meter := timeline.New(time.Duration(s.rounds)*s.length, func(second timeline.Second) {
+			seconds = append(seconds, bench.Second(second))
+			show(bench.Second(second))
+		})
 		if rounds, err = target.measure(ctx, loads[i], meter, progress); len(rounds) > 0 {
 			result := s.result(loads[i], rounds, err != nil)
-			result.Timeline = meter.Seconds()
+			result.Timeline = seconds
 			report.Results = append(report.Results, result)
 		}
 	}
