@@ -42,7 +42,8 @@ func (l *findingList) add(when bool, f finding) {
 const freeMin = 1 << 30
 
 // freeSpace is the advice for a disk that is full or nearly full.
-const freeSpace = "Delete old records with 'oncelog topic trim', delete topics, shorten their retention, or add space."
+const freeSpace = "Delete old records with 'oncelog topic trim', delete topics, or add space. " +
+	"A shorter retention helps only at its next check, by default within five minutes."
 
 // findings returns what the counters show to be wrong.
 func (c *counters) findings() (l findingList) {
