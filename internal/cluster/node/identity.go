@@ -106,7 +106,7 @@ func (l *loop) load(stored uint64) error {
 func (l *loop) save() error {
 	began := l.tasks.now()
 	err := l.saveState(l.state)
-	l.report.stalls.syncTime = l.tasks.now().Sub(began) / 2 // It syncs the file and its directory.
+	l.report.stalls.syncTime = l.tasks.now().Sub(began) / nodefile.SyncsPerSave
 	return err
 }
 

@@ -22,7 +22,10 @@ const (
 // If all disks are slow, another leader would do no better. So a node allows for the time that a sync takes on its own
 // disk. A slow leader among fast followers is still replaced, because they go by theirs.
 const (
-	// electionSyncs is the least election timeout, in syncs. An election needs the saved votes of two nodes.
+	// slowSync is the time of a sync from which the usual election timeout is too short. Below it, a longer
+	// timeout would only delay a failover.
+	slowSync = 400 * time.Millisecond
+	// electionSyncs is the election timeout of a slow disk, in syncs. An election needs the saved votes of two nodes.
 	electionSyncs = 8
 	// storeSyncs is how many syncs a store may need for one step, such as its promotion.
 	storeSyncs = 12
@@ -61,10 +64,11 @@ func (s *Status) aged(age time.Duration) *Status {
 // tickRaft advances the clock of Raft, which runs more slowly on a slow disk.
 func (l *loop) tickRaft() {
 	s := &l.report.stalls
-	if l.now.Sub(s.tickedAt).Abs() >= s.syncTime*electionSyncs/electionTicks {
-		s.tickedAt = l.now
-		l.raft.Tick()
+	if s.syncTime >= slowSync && l.now.Sub(s.tickedAt).Abs() < s.syncTime*electionSyncs/electionTicks {
+		return
 	}
+	s.tickedAt = l.now
+	l.raft.Tick()
 }
 
 // watchStalls runs at each tick of a node that takes part in Raft.

@@ -147,6 +147,9 @@ func Save(fsys vfs.FS, name string, s State) error {
 	return errors.Join(overwrite(fsys, name, f, b), f.Close())
 }
 
+// SyncsPerSave is how often [Save] syncs a file that exists.
+const SyncsPerSave = 3
+
 // overwrite writes both copies. It begins with the second one if that is not equal to a sound first
 // one, since a torn first copy would then leave nothing, or an older state. The copy that is
 // kept meanwhile is rewritten before, because an earlier save may have failed to sync it.

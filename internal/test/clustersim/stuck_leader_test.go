@@ -145,6 +145,33 @@ func TestSlowCluster_KeepsItsLeader(t *testing.T) {
 	}
 }
 
+// Syncs that are slow, but leave enough time for an election, neither end a term nor delay a failover.
+func TestSlowDisks_KeepTheUsualTimeoutWhileItIsEnough(t *testing.T) {
+	play(t, func(w *world) {
+		m, p := running3(w)
+		for _, node := range w.processes() {
+			node.syncTime = 390 * time.Millisecond
+		}
+		term := w.term()
+		for range 4 {
+			p.write(events[0], "", 100)
+			w.sleep(15 * time.Second)
+		}
+		if w.term() != term {
+			w.fail("the term has changed from %d to %d", term, w.term())
+		}
+		old := w.leader()
+		old.paused = true
+		w.await(4*time.Second, "an election", func() bool { return w.term() > term })
+		w.awaitLeader(time.Minute, old)
+		old.resume()
+		for _, node := range w.processes() {
+			node.syncTime = 0
+		}
+		m.check()
+	})
+}
+
 // Each sync takes longer than the election timeout of a fast disk.
 func TestSlowDisks_ReplaceTheLeaderOnlyIfAnotherIsFaster(t *testing.T) {
 	for _, syncTime := range []time.Duration{time.Second, 3 * time.Second} {
