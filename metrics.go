@@ -2,7 +2,6 @@ package oncelog
 
 import (
 	"github.com/oncelog/oncelog/internal/partition/segment"
-	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -56,15 +55,8 @@ type Metrics struct {
 	Tier TierMetrics
 }
 
-// hasRoomAgain reports whether a disk that has refused an append is no longer Full with so much free space.
-func (s *Store) hasRoomAgain(free int64) bool {
-	const enough = 128 << 20
-	if free >= enough {
-		return true
-	}
-	_, total := vfs.Space(s.catalog.FS(), s.catalog.Dir())
-	return total > 0 && free >= total/2
-}
+// roomAgainBytes is the free space with which a disk that has refused an append is not Full.
+const roomAgainBytes = 128 << 20
 
 // Metrics returns the current metrics. It locks every partition briefly, one after the other,
 // and asks the file system for its free space. After Close it returns the last counts.
@@ -88,7 +80,7 @@ func (s *Store) Metrics() Metrics {
 	m.add(closed)
 	short, free := s.catalog.Room()
 	// A partition learns of new room only with its next append.
-	m.Full, m.FreeBytes = short || (m.Full && !s.hasRoomAgain(free)), free
+	m.Full, m.FreeBytes = short || m.Full && free < roomAgainBytes, free
 	m.QueueGivenUp, m.QueueMissed = s.shares.Losses()
 	m.JournalErr = s.catalog.JournalErr()
 	c := s.catalog.CompactionMetrics()
