@@ -139,7 +139,7 @@ func (c *Config) rawSide(file string, metric Metric, size func() int64) namedSid
 	return namedSide{name: name, params: c.name(), metric: metric, side: newTurns(c, name, &rawJob{sink: s, size: size})}
 }
 
-// rawSink returns a sink that does a write and a flush, which several writers share, or only a write at level os.
+// rawSink returns a sink that writes and flushes. Several writers share a flush, and os durability has none.
 func (c *Config) rawSink(file string) (name string, _ sink) {
 	raw := cyclicFile{name: file, state: c.Files}
 	switch {
