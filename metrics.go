@@ -2,6 +2,7 @@ package oncelog
 
 import (
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -55,8 +56,12 @@ type Metrics struct {
 	Tier TierMetrics
 }
 
-// roomAgainBytes is the free space with which a disk that has refused an append is not Full.
-const roomAgainBytes = 128 << 20
+// A partition learns of new room only with its next append. So a disk that has refused one also stops being Full once it
+// has roomAgainBytes free, or has gained roomGainedBytes since the refusal.
+const (
+	roomAgainBytes  = 128 << 20
+	roomGainedBytes = 8 << 20
+)
 
 // Metrics returns the current metrics. It locks every partition briefly, one after the other,
 // and asks the file system for its free space. After Close it returns the last counts.
@@ -69,18 +74,18 @@ func (s *Store) Metrics() Metrics {
 		MappedBytes: int64(s.files.Windows()) * segment.WindowStride, Tier: s.tier.metrics(),
 	}
 	m.Tier.RestorePoints = s.tierWork.pointMetrics()
+	m.Full, m.FreeBytes = s.catalog.Room()
 	closed := s.catalog.Count(func(_ TopicPartition, l *log.Log, err error) {
 		m.Partitions++
 		if l == nil {
 			m.Refused++
 			return
 		}
-		m.add(l.Metrics())
+		p := l.Metrics()
+		p.Full = p.Full && m.FreeBytes < min(roomAgainBytes, hook.Log(l).FreeAtRefusal()+roomGainedBytes)
+		m.add(p)
 	})
 	m.add(closed)
-	short, free := s.catalog.Room()
-	// A partition learns of new room only with its next append.
-	m.Full, m.FreeBytes = short || m.Full && free < roomAgainBytes, free
 	m.QueueGivenUp, m.QueueMissed = s.shares.Losses()
 	m.JournalErr = s.catalog.JournalErr()
 	c := s.catalog.CompactionMetrics()

@@ -51,6 +51,8 @@ func (l *Log) failInFlusher(op string, cause error) {
 func (l *Log) reportError(err error) error {
 	if errors.Is(err, ErrNoSpace) {
 		l.advance.set.giveBack() // Background work is repeated later, and then finds that space.
+		free, _ := vfs.Space(l.env.FS, l.env.Dir)
+		l.metrics.freeAtRefusal.Store(free)
 		l.appendMu.Lock()
 		first := !l.noSpace
 		l.noSpace = true

@@ -107,6 +107,9 @@ func (h held) ShowEnded(m batch.Marker) error { return h.log.showEnded(m) }
 // ShownEnds returns the markers of ShowEnded for transactions that were ongoing here.
 func (h held) ShownEnds() []batch.Marker { return h.log.shownEnds() }
 
+// FreeAtRefusal returns the free bytes of the disk when the log last lacked space, or -1 if that is not known.
+func (h held) FreeAtRefusal() int64 { return h.log.metrics.freeAtRefusal.Load() }
+
 // Found describes the end of a log between Load and Recover.
 func (h held) Found() leaderepoch.Found {
 	l := h.log
