@@ -168,7 +168,8 @@ func (s *Store) restorePoints() tier.Points {
 	}
 	off := o.RestorePointInterval < 0
 	receipt, _ := datadir.ReadReceipt(s.catalog.FS(), s.catalog.Dir()) // one that cannot be read shows as little as a missing one
-	w := points.NewWriter(points.Options{Cut: s.catalog.Cut, Table: s.tier.table, Now: s.now, Ages: s.clock, Off: off,
+	last, _ := s.tier.table.Owner()                                    // after an error, the writer only keeps a point more readily
+	w := points.NewWriter(points.Options{WasCluster: last.Cluster, Cut: s.catalog.Cut, Table: s.tier.table, Now: s.now, Ages: s.clock, Off: off,
 		Ends: s.tier.manager.Ends(), Receipt: receipt, Report: s.catalog.Report, Property: s.catalog.StoredProperty,
 		Retention: cmp.Or(o.RestorePointRetention, 24*time.Hour), BufferBytes: o.RestorePointBufferBytes, Serial: s.options.Manual})
 	if !off {

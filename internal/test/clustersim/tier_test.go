@@ -1,6 +1,9 @@
 package clustersim
 
 import (
+	"bytes"
+	"compress/gzip"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -168,6 +171,83 @@ func TestTier_NewLeaderContinuesRestorePoints(t *testing.T) {
 		m.check()
 		m.loseAllDisks()
 	})
+}
+
+// The last point of a leader has no token. Compaction has removed its end when the cluster reaches its bucket again.
+func TestTier_LeadersLastPointIsCompactedAway(t *testing.T) {
+	for _, setBack := range []bool{false, true} {
+		play(t, func(w *world) {
+			w.addBucket()
+			m, p := running3(w)
+			write := func(n int) {
+				for range n {
+					p.write(latest, "key", 100)
+				}
+			}
+			write(2)
+			id := w.syncTier()
+			m.check()
+			snapshots, claimed := w.snapshots(), w.storage.Clone()
+			write(3)
+			m.check()
+			if !setBack {
+				snapshots = w.snapshots()
+			}
+			w.syncTier()
+			for _, name := range w.storage.Names() {
+				if content, _ := w.storage.Content(name); !strings.HasPrefix(name, "claims/") {
+					claimed.Set(name, content)
+				}
+			}
+			w.setBack(snapshots)
+			w.storage.Bucket, w.storage.wrong = claimed, membucket.New()
+			w.startAll()
+			p = m.newProducer("second")
+			write(8)
+			w.restartAll()
+			w.do("compact", func(s *oncelog.Store) error {
+				_, err := s.Compact(ctx, latest, oncelog.CompactOptions{Active: true})
+				return err
+			})
+			w.storage.wrong = nil
+			if now := w.syncTier(); (now != id) != setBack {
+				w.fail("the point has more than the disks: %v; the id %s has become %s", setBack, id, now)
+			}
+			for _, name := range w.storage.Names() {
+				if content, _ := w.storage.Content(name); strings.Contains(name, "/points/") && keepsAPoint(w, content) {
+					w.fail("the point %s keeps an earlier one", name)
+				}
+			}
+		})
+	}
+}
+
+func keepsAPoint(w *world, description []byte) bool {
+	r, err := gzip.NewReader(bytes.NewReader(description))
+	w.must(err)
+	var point struct{ Keeps []string }
+	w.must(json.NewDecoder(r).Decode(&point))
+	return len(point.Keeps) > 0
+}
+
+func (w *world) snapshots() (disks []*vfs.Mem) {
+	for _, m := range w.machines {
+		disks = append(disks, m.files.KillClone())
+	}
+	return disks
+}
+
+// setBack kills all nodes, and gives them earlier disks.
+func (w *world) setBack(disks []*vfs.Mem) {
+	for _, p := range w.processes() {
+		p.kill()
+	}
+	w.sleep(5 * time.Second) // until late messages have arrived
+	for i, m := range w.machines {
+		m.files = disks[i]
+	}
+	clear(w.ledger.leaders)
+	clear(w.ledger.records)
 }
 
 // Neither the leader nor its successor removes a segment while the disk of the bucket is not mounted.

@@ -69,7 +69,8 @@ func stories() (all []story) {
 	}
 	return slices.DeleteFunc(all, func(s story) bool {
 		removes := s.cover == compaction || s.cover == trim
-		leavesNoTrace := s.loss == segmentLost || (s.loss == oldRepair && s.point == withToken)
+		leavesNoTrace := s.loss == segmentLost
+		isUntraced := s.loss == oldRepair && s.point == withToken
 		cannotRead := s.trouble == unfound || s.trouble == unreadable
 		switch {
 		case s.isKept():
@@ -79,7 +80,7 @@ func stories() (all []story) {
 		case s.point == withoutToken && s.loss == none:
 			return cannotRead // the store is in doubt, and keeps the point
 		}
-		return leavesNoTrace && (removes || cannotRead)
+		return (leavesNoTrace && (removes || cannotRead)) || (isUntraced && (s.cover == trim || cannotRead))
 	})
 }
 

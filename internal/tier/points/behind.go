@@ -11,6 +11,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/store/datadir"
@@ -28,8 +29,10 @@ import (
 // a point without a token. So a store also checks the newest point once, before it adds or deletes one. The check
 // ignores every offset that compaction or a deletion may have touched, and so an ordinary store always passes it.
 //
-// If these have removed the very end of a point without a token, nothing shows whether the disk ever had it. The store
-// has most likely lost nothing, so it stays in its history, and keeps only that point.
+// If these have removed the very end of a point without a token, a cluster compares the leader epochs, which outlast
+// compaction. In a single store nothing shows whether the disk ever had that end. The store has most likely lost
+// nothing, so it stays in its history, and keeps only that point. It does the same if a compacted log has shrunk and
+// begun a new leader epoch, because that is all that a repair by an earlier release leaves, but a power loss can too.
 
 // errDoubt reports that the store cannot show whether it has had all of a point.
 var errDoubt = errors.New("the store may have lost records of a restore point")
@@ -38,7 +41,7 @@ var errDoubt = errors.New("the store may have lost records of a restore point")
 func markOf(token tier.ID) uint32 { return uint32(token >> 32) }
 
 // check returns tier.ErrBehind if the store must leave its history.
-func (w *Writer) check(ctx context.Context) error {
+func (w *Writer) check(ctx context.Context, b bucket.Bucket) error {
 	newest, base := w.memory.newest, w.memory.base
 	owner, err := w.o.Table.Owner()
 	if err != nil {
@@ -61,7 +64,7 @@ func (w *Writer) check(ctx context.Context) error {
 	}
 	w.sweeper.keep(base.Keeps...)
 	n, _ := parseName(newest.History, base.Name) // the point was loaded by that name
-	err = w.compare(ctx, base, isVouched, !vouches(n))
+	err = w.compare(ctx, &packReader{bucket: b, history: n.History}, base, isVouched, !vouches(n))
 	if errors.Is(err, errDoubt) {
 		w.sweeper.keep(base.Name)
 		return nil
@@ -70,8 +73,9 @@ func (w *Writer) check(ctx context.Context) error {
 }
 
 // compare returns tier.ErrBehind if the store lacks a partition or some files of a point. isVouched is set if the
-// store has a record of the point or of a later one. With mayDoubt it can also return errDoubt.
-func (w *Writer) compare(ctx context.Context, p *point, isVouched, mayDoubt bool) (doubt error) {
+// store has a record of the point or of a later one, and mayDoubt if it has none of the point itself. Only then does it
+// read packs. It can also return errDoubt.
+func (w *Writer) compare(ctx context.Context, packs *packReader, p *point, isVouched, mayDoubt bool) (doubt error) {
 	c, err := w.o.Cut(ctx)
 	if err != nil {
 		return err
@@ -98,10 +102,17 @@ func (w *Writer) compare(ctx context.Context, p *point, isVouched, mayDoubt bool
 			return fmt.Errorf("%w: it lacks %s, and has recorded no deletion", tier.ErrBehind, part.name())
 		}
 		lost, err := w.lacks(local, part, isVouched)
+		isHidden := !lost && err == nil && mayDoubt && endOf(local, part) == endGone
+		if isHidden && w.o.WasCluster {
+			lost, err = hasLaterEpoch(ctx, packs, p, part, local.Log)
+			isHidden = unreadable(err)
+		}
 		switch {
+		case isHidden:
+			doubt = errDoubt
 		case err != nil:
 			return err
-		case !lost && mayDoubt && !p.manifest.IsMember() && endOf(local, part) == endGone: // most handovers leave such a point
+		case !lost && mayBeRepaired(local, part):
 			doubt = errDoubt
 		case !lost:
 		case local.Log.Failed() != nil: // a repair may still bring the records back
@@ -126,7 +137,7 @@ func (w *Writer) lacks(local *catalog.CutPartition, part *partition, isVouched b
 	if end < part.End || endOf(local, part) == endOther {
 		return true, nil
 	}
-	if hasShorterSegment(local, part) && (local.Files.Gapless() || mayBeRepaired(local, part, isVouched)) {
+	if hasShorterSegment(local, part) && (local.Files.Gapless() || !isVouched && local.Epoch > part.Epoch) {
 		return true, nil
 	}
 	from, next := max(local.Start, part.Segments[0].Base), min(l.LocalStart(), part.End)
@@ -151,29 +162,18 @@ func hasShorterSegment(local *catalog.CutPartition, part *partition) bool {
 	})
 }
 
-// mayBeRepaired reports whether a compacted log shows a repair by an earlier release. That leaves only a new leader
-// epoch, as a power loss can, and batches without records, as compaction can below the offset that it has reached.
-func mayBeRepaired(local *catalog.CutPartition, part *partition, isVouched bool) bool {
-	if local.Epoch <= part.Epoch {
-		return false
-	}
-	return !isVouched || hasEmptyBatch(local.Log, max(local.Start, local.Cleaned, local.Files.Rewritten()), part.End)
+// mayBeRepaired reports whether a compacted log has what a repair by an earlier release leaves.
+func mayBeRepaired(local *catalog.CutPartition, part *partition) bool {
+	return local.Epoch > part.Epoch && hasShorterSegment(local, part)
 }
 
-// hasEmptyBatch reports whether some of the offsets [from, next) are in a batch without records.
-func hasEmptyBatch(l *log.Log, from, next int64) (found bool) {
-	for before := int64(-1); before < from && from < next && !found; {
-		f, err := l.Read(from, log.ReadOptions{})
-		if err != nil {
-			return false
-		}
-		for b := range f.Batches() {
-			found = found || (b.BaseOffset() < next && b.RecordCount() == 0)
-		}
-		before, from = from, f.NextOffset()
-		f.Close()
+// hasLaterEpoch reports whether the last offset of a point was written again by a leader that the point does not know.
+func hasLaterEpoch(ctx context.Context, packs *packReader, p *point, part *partition, l *log.Log) (bool, error) {
+	if err := packs.read(ctx, p.Packs[part.Epochs.Pack], []extent{part.Epochs}); err != nil {
+		return false, err
 	}
-	return found
+	known, err := checkpoint.ReadEpochs(packs.bytes(part.Epochs))
+	return len(known) > 0 && l.EpochFor(part.End-1) > known[len(known)-1].Epoch, err
 }
 
 // ending is what a log has in the place of the last batch of a point.
@@ -234,7 +234,7 @@ func (w *Writer) predecessors(ctx context.Context, b bucket.Bucket) []string {
 		if err == nil && p == nil {
 			continue
 		}
-		if err != nil || w.compare(ctx, p, false, false) != nil {
+		if err != nil || w.compare(ctx, nil, p, false, false) != nil {
 			return nil
 		}
 		return append([]string{p.Name}, p.Follows[:min(len(p.Follows), followsMax-1)]...)

@@ -28,6 +28,8 @@ type Options struct {
 	Property func(name string) string
 	// Ends has the ends of the logs from before clients could append.
 	Ends map[tier.Key]int64
+	// WasCluster is set if a cluster was the last to use the bucket, and not the store that has founded it.
+	WasCluster bool
 	// Receipt is what release 0.6.0 has left in the directory.
 	Receipt datadir.Receipt
 	Report  func(storage.Event)
@@ -139,7 +141,7 @@ func (w *Writer) follow(ctx context.Context, s tier.Session) ([]Name, error) {
 	if err != nil || newest.Sequence <= w.reached(s.History).Sequence {
 		return names, err
 	}
-	if err := w.check(ctx); err != nil {
+	if err := w.check(ctx, s.Bucket); err != nil {
 		return nil, err
 	}
 	w.last.Store(&newest)
