@@ -75,6 +75,7 @@ func (s *Store) Metrics() Metrics {
 	}
 	m.Tier.RestorePoints = s.tierWork.pointMetrics()
 	m.Full, m.FreeBytes = s.catalog.Room()
+	lacksJournal := s.catalog.LacksJournal()
 	closed := s.catalog.Count(func(_ TopicPartition, l *log.Log, err error) {
 		m.Partitions++
 		if l == nil {
@@ -82,7 +83,10 @@ func (s *Store) Metrics() Metrics {
 			return
 		}
 		p := l.Metrics()
-		p.Full = p.Full && m.FreeBytes < min(roomAgainBytes, hook.Log(l).FreeAtRefusal()+roomGainedBytes)
+		if p.Full {
+			hasGained := !lacksJournal && hook.Log(l).HasGainedSpace(m.FreeBytes, roomGainedBytes)
+			p.Full = !hasGained && m.FreeBytes < roomAgainBytes
+		}
 		m.add(p)
 	})
 	m.add(closed)

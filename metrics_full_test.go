@@ -39,4 +39,43 @@ func TestMetrics_SmallDiskIsNotFullAfterATrim(t *testing.T) {
 	if m := s.Metrics(); m.Full {
 		t.Errorf("the disk counts as full with %d free bytes", m.FreeBytes)
 	}
+	mem.SetCapacity(mem.Used() + 2<<20)
+	if s.Metrics().Full {
+		t.Error("the disk counts as full again, although nothing was refused")
+	}
+}
+
+func TestMetrics_DiskStaysFullUntilTheJournalFits(t *testing.T) {
+	ctx, mem, tp := t.Context(), vfs.NewMem(), TopicPartition{Topic: "t"}
+	options := Options{FS: mem, Manual: true, JournalBytes: 64 << 20}
+	s, err := Open("data", options)
+	if err == nil {
+		err = errors.Join(s.CreateTopic(ctx, tp.Topic, TopicConfig{}), s.Close(ctx))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	mem.SetCapacity(mem.Used() + 20<<20)
+	if s, err = Open("data", options); err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		if err := s.Close(ctx); err != nil {
+			t.Error(err)
+		}
+	}()
+	var builder batch.Builder
+	builder.Reset(nil, batch.Plain)
+	builder.Add(1, nil, []byte("apples"))
+	b, err := builder.Finish()
+	if err == nil {
+		_, err = s.Append(ctx, tp, b, AppendOptions{})
+	}
+	if !errors.Is(err, ErrNoSpace) {
+		t.Fatalf("without space for the journal, the append returns %v", err)
+	}
+	mem.SetCapacity(mem.Used() + 40<<20)
+	if !s.Metrics().Full {
+		t.Error("the disk has no space for the journal, and does not count as full")
+	}
 }

@@ -2,6 +2,7 @@ package log
 
 import (
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -107,8 +108,17 @@ func (h held) ShowEnded(m batch.Marker) error { return h.log.showEnded(m) }
 // ShownEnds returns the markers of ShowEnded for transactions that were ongoing here.
 func (h held) ShownEnds() []batch.Marker { return h.log.shownEnds() }
 
-// FreeAtRefusal returns the free bytes of the disk when the log last lacked space, or -1 if that is not known.
-func (h held) FreeAtRefusal() int64 { return h.log.metrics.freeAtRefusal.Load() }
+// HasGainedSpace reports whether the disk has had n more free bytes than when the log last lacked space. It learns of
+// them only from free.
+func (h held) HasGainedSpace(free, n int64) bool {
+	atRefusal := &h.log.metrics.freeAtRefusal
+	before := atRefusal.Load()
+	if free < before+n {
+		return false
+	}
+	atRefusal.CompareAndSwap(before, math.MinInt64) // It fails after a new refusal.
+	return true
+}
 
 // Found describes the end of a log between Load and Recover.
 func (h held) Found() leaderepoch.Found {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/store/datadir"
@@ -19,6 +20,8 @@ import (
 type backing struct {
 	*wal.Manager
 	c *Catalog
+
+	isUnmade atomic.Bool // the last attempt to create the journal or the tail has failed
 }
 
 // newBacking returns the backing of a catalog.
@@ -48,7 +51,9 @@ func (b *backing) Writer(level log.Durability) (*wal.Writer, error) {
 	if fsync {
 		make, what = b.startJournal, "start the journal"
 	}
-	if err := vfs.SyncCause(make()); err != nil { // The next call creates a new file.
+	err := vfs.SyncCause(make())
+	b.isUnmade.Store(err != nil)
+	if err != nil { // The next call creates a new file.
 		return nil, fmt.Errorf("%s: %w%s", what, vfs.NoSpace(err), datadir.Advice(err))
 	}
 	return b.Manager.Writer(fsync), nil

@@ -51,6 +51,12 @@ func (c *Catalog) Room() (short bool, free int64) {
 	return c.workers != nil && c.workers.Room().IsShort(), free
 }
 
+// LacksJournal reports whether appends need space for the journal or the tail, and not only for their records.
+func (c *Catalog) LacksJournal() bool {
+	j := c.journal()
+	return (c.backing != nil && c.backing.isUnmade.Load()) || (j != nil && j.IsOutOfSpace())
+}
+
 // JournalErr returns the error with which the journal has failed, or nil.
 func (c *Catalog) JournalErr() error {
 	if j := c.journal(); j != nil && errors.Is(j.Err(), wal.ErrFailed) {
