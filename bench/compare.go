@@ -224,7 +224,7 @@ func notes(a, b *Report) (notes []string) {
 		note("broker", a.Broker.Address, b.Broker.Address)
 	}
 	if x, y := a.Machine.FlushP50, b.Machine.FlushP50; x > y*flushDrift || y > x*flushDrift {
-		notes = append(notes, fmt.Sprintf("a flush took %.0f µs and %.0f µs (p50): figures with fsync durability differ by that", x, y))
+		notes = append(notes, fmt.Sprintf("a flush took %.0f µs in A and %.0f µs in B, which alone can explain a change with fsync durability", x, y))
 	}
 	for i, r := range []*Report{a, b} {
 		if r.Interrupted {

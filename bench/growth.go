@@ -164,9 +164,9 @@ func linearSides(c *Config, dir string) ([]namedSide, []goal) {
 	}
 	return sides, []goal{
 		{id: "growth/memory", what: fmt.Sprintf("memory for each of %d ongoing transactions", many), metric: unitBytes,
-			engine: name("memory", many), reference: name("memory", few), baseline: fmt.Sprint("each of ", few), bound: atMost(1.5)},
+			engine: name("memory", many), reference: name("memory", few), baseline: fmt.Sprint("the same with only ", few), bound: atMost(1.5)},
 		{id: "growth/start", what: fmt.Sprintf("startup time for each of %d ongoing transactions", many), metric: unitMicroseconds,
-			engine: name("open", many), reference: name("open", few), baseline: fmt.Sprint("each of ", few), bound: atMost(1.5)},
+			engine: name("open", many), reference: name("open", few), baseline: fmt.Sprint("the same with only ", few), bound: atMost(1.5)},
 	}
 }
 

@@ -279,10 +279,10 @@ func writtenSides(small, large, bulk, busy *Config, dir string) ([]namedSide, []
 		side("busy memory", unitKiB, busy, busyMemory(busy, filepath.Join(dir, "busy"))),
 	}
 	return sides, []goal{
-		{id: "P16/small", what: fmt.Sprintf("bytes written per byte, %s batches, %d writers", bytesText(int64(small.RecordBytes)), small.Writers), metric: unitWritten, engine: "written small", bound: atMost(2.1)},
-		{id: "P16/large", what: fmt.Sprintf("bytes written per byte, %s batches, %d writers", bytesText(int64(large.RecordBytes)), large.Writers), metric: unitWritten, engine: "written large", bound: atMost(1.1)},
+		{id: "P16/small", what: fmt.Sprintf("write amplification, %s batches, %d writers", bytesText(int64(small.RecordBytes)), small.Writers), metric: unitWritten, engine: "written small", bound: atMost(2.1)},
+		{id: "P16/large", what: fmt.Sprintf("write amplification, %s batches, %d writers", bytesText(int64(large.RecordBytes)), large.Writers), metric: unitWritten, engine: "written large", bound: atMost(1.1)},
 		{id: "P16/bulk", metric: unitWritten, engine: "written bulk", bound: atMost(1.2),
-			what: fmt.Sprintf("bytes written per byte, %s batches, %d writers", bytesText(int64(bulk.RecordBytes)), bulk.Writers)},
+			what: fmt.Sprintf("write amplification, %s batches, %d writers", bytesText(int64(bulk.RecordBytes)), bulk.Writers)},
 		{id: "P16/memory", what: "extra heap and stack when a partition becomes busy", metric: unitKiB, engine: "busy memory", bound: atMost(64)},
 	}
 }

@@ -87,6 +87,7 @@ type Second struct {
 	Rate   float64 // operations per second
 	MBps   float64
 	P99    float64 // latency in µs; 0: no operation has ended, or none was timed
+	Max    float64 // the longest latency, likewise
 }
 
 // Cost returns the median of one of the Costs, for each operation.

@@ -13,8 +13,8 @@ const LongRun = 10 * time.Second
 
 // Second is bench.Second.
 type Second struct {
-	Number          int
-	Rate, MBps, P99 float64
+	Number               int
+	Rate, MBps, P99, Max float64
 }
 
 // shards is how many workers can count without waiting for each other.
@@ -112,6 +112,7 @@ func (m *Meter) endSecond(length time.Duration) {
 		s.mu.Unlock()
 	}
 	second.P99 = float64(m.merged.ValueAtPercentile(99)) / 1e3
+	second.Max = float64(m.merged.Max()) / 1e3
 	m.report(second)
 }
 

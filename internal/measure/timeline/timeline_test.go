@@ -27,13 +27,13 @@ func TestMeter_ShowsAStallAndSkipsPauses(t *testing.T) {
 			work(1, 1500*time.Millisecond)
 			time.Sleep(700 * time.Millisecond)
 		})
-		want := []Second{{1, 198, 0.099, 10_000}, {2, 0, 0, 0}, {3, 2, 0.001, 1_500_000}}
+		want := []Second{{1, 198, 0.099, 10_000, 10_000}, {2, 0, 0, 0, 0}, {3, 2, 0.001, 1_500_000, 1_500_000}}
 		if len(got) != len(want) {
 			t.Fatalf("got %v, want %v", got, want)
 		}
 		isNear := func(a, b float64) bool { return math.Abs(a-b) <= b/100 }
 		for i, w := range want {
-			if g := got[i]; g.Number != w.Number || !isNear(g.Rate, w.Rate) || !isNear(g.MBps, w.MBps) || !isNear(g.P99, w.P99) {
+			if g := got[i]; g.Number != w.Number || !isNear(g.Rate, w.Rate) || !isNear(g.MBps, w.MBps) || !isNear(g.P99, w.P99) || !isNear(g.Max, w.Max) {
 				t.Errorf("got %+v, want %+v", g, w)
 			}
 		}

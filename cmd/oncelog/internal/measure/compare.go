@@ -86,9 +86,9 @@ func showNotes(stderr io.Writer, c *bench.Comparison, a, b string, withOptions b
 		writeWrapped(stderr, prefix, note, " ")
 	}
 	for _, name := range c.OnlyA {
-		writeWrapped(stderr, prefix, "only in "+a+": "+shortName(name), "/")
+		writeWrapped(stderr, prefix, "only in "+a+", so not compared: "+shortName(name), "/")
 	}
 	for _, name := range c.OnlyB {
-		writeWrapped(stderr, prefix, "only in "+b+": "+shortName(name), "/")
+		writeWrapped(stderr, prefix, "only in "+b+", so not compared: "+shortName(name), "/")
 	}
 }

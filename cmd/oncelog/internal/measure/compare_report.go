@@ -22,7 +22,7 @@ const (
 )
 
 const differencesLegend = `A and B are the medians of the rounds. RANGE is half the distance between the lowest and the highest
-round. P is the probability that noise alone gives such a change.`
+round. P is the probability that noise alone gives such a change. VERDICT says how B compares.`
 
 // showComparison prints a comparison for people: the options that differ, the figures of each workload,
 // and a count of the verdicts.

@@ -13,7 +13,9 @@ import (
 const suiteRow = "%-58s %12s %12s %6s  %s"
 
 const shareNote = `SHARE is how close oncelog comes to this machine's LIMIT, which a minimal program measures in
-alternating rounds. Above 100%, oncelog was faster than that program.`
+alternating rounds. Higher is better, also for times. Above 100%, oncelog was the faster one.`
+
+const flusherNote = "The flusher is the one goroutine that writes the journal, and can use at most one core."
 
 const noiseNote = `Do not rely on the rows marked noisy. Their rounds differed by more than 25%, there were fewer than
 three rounds, or other programs kept the processors busy. To measure a group again with longer
@@ -40,6 +42,9 @@ func suiteText(r *bench.Report, goals bool) string {
 	fmt.Fprintf(&b, "\nEach result is the median of its rounds.\n")
 	if slices.ContainsFunc(r.Rows, func(row bench.Row) bool { return row.Share != nil }) {
 		fmt.Fprintln(&b, shareNote)
+	}
+	if slices.ContainsFunc(r.Rows, func(row bench.Row) bool { return row.Bottleneck != nil }) {
+		fmt.Fprintln(&b, flusherNote)
 	}
 	if noisy != "" {
 		fmt.Fprintf(&b, "\n%s%s\n", noiseNote, noisy)

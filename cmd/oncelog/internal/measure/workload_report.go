@@ -19,7 +19,7 @@ var operationNames = map[bench.Workload]string{
 
 // figureNames describe the sides that are only one more figure of the engine.
 var figureNames = map[string]string{
-	"records": "records", "flushes": "flushes for each", "flusher": "serial work for each",
+	"records": "records", "flushes": "flushes/operation", "flusher": "serial CPU/operation",
 	"processor": "per processor second", "memory": "memory",
 }
 
@@ -127,6 +127,9 @@ func rowText(row *bench.Row) string {
 	if row.Share != nil {
 		figures += ", which is " + shareText(*row.Share) + " of the limit"
 	}
+	if row.Share != nil && *row.Share > 1 {
+		figures += ", so oncelog was the faster one"
+	}
 	return what + ": " + figures + "."
 }
 
@@ -135,8 +138,11 @@ func workloadNotes(r *bench.Report) (notes string) {
 	if others := r.Others(); others > bench.BusyShare {
 		notes += fmt.Sprintf("Other programs used %.0f%% of the processors during this run.\n", 100*others)
 	}
+	if slices.ContainsFunc(r.Results, func(one bench.Result) bool { return one.Noisy() }) {
+		notes += "A figure is noisy if its rounds differ by more than 25%, or are fewer than three.\n"
+	}
 	first := &r.Results[0]
-	if c := &first.Config; c.Length > defaultLength && c.Workload != bench.Recovery && slices.Max(first.Seconds) < c.Length.Seconds()/2 {
+	if c := &first.Config; c.Length > defaultLength && c.Workload != bench.Recovery && slices.Max(first.Seconds) < 0.9*c.Length.Seconds() {
 		notes += fmt.Sprintf("The rounds ended early, after %s each. Raise --bytes for rounds of %v.\n", bench.SizeText(c.Bytes), c.Length)
 	}
 	return notes
@@ -145,12 +151,12 @@ func workloadNotes(r *bench.Report) (notes string) {
 // showSecond returns a function that prints a line for each second of a long run. operations says what they are.
 func showSecond(stderr io.Writer, progress *ui.Progress, operations string) func(bench.Second) {
 	return func(s bench.Second) {
-		p99 := "-"
+		p99, longest := "-", "-"
 		if s.P99 > 0 {
-			p99 = bench.MetricP99.Text(s.P99)
+			p99, longest = bench.MetricP99.Text(s.P99), bench.MetricP99.Text(s.Max)
 		}
 		progress.Done()
-		fmt.Fprintf(stderr, "%5d s  %12s %s/s  %12s  p99 %s\n",
-			s.Number, strings.TrimSuffix(bench.MetricOps.Text(s.Rate), "/s"), operations, bench.MetricMBps.Text(s.MBps), p99)
+		fmt.Fprintf(stderr, "%5d s  %12s %s/s  %12s  p99 %-8s  max %s\n",
+			s.Number, strings.TrimSuffix(bench.MetricOps.Text(s.Rate), "/s"), operations, bench.MetricMBps.Text(s.MBps), p99, longest)
 	}
 }
