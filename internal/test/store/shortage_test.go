@@ -21,11 +21,13 @@ import (
 )
 
 // shortageFrom fails every operation that needs what errno lacks, after the first n of them.
-func shortageFrom(n int, errno syscall.Errno) faultfs.Plan {
+func shortageFrom(n int, errno syscall.Errno, files *vfs.Mem) faultfs.Plan {
 	needs := func(op faultfs.Op) bool {
 		switch op.Kind {
 		case faultfs.Open:
-			return errno != syscall.ENOSPC || op.Flag&os.O_CREATE != 0
+			_, err := files.Stat(op.Name)
+			isUnchanged := err == nil && op.Flag&os.O_TRUNC == 0 // Opening such a file needs no space.
+			return errno != syscall.ENOSPC || (op.Flag&os.O_CREATE != 0 && !isUnchanged)
 		case faultfs.ReadDir, faultfs.SyncDir, faultfs.Lock:
 			return errno != syscall.ENOSPC
 		case faultfs.Write, faultfs.Allocate, faultfs.Mkdir, faultfs.Rename, faultfs.Link:
@@ -237,7 +239,7 @@ func (c *shortageCase) run(t *testing.T, o oncelog.Options, n int, errno syscall
 		return call(s, ctx)
 	}
 
-	s.disk.SetPlan(shortageFrom(n, errno))
+	s.disk.SetPlan(shortageFrom(n, errno, s.mem))
 	first := try(c.call)
 	s.pass(1500 * time.Millisecond)
 	met = s.disk.Fired()
