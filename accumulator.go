@@ -27,6 +27,7 @@ import (
 type accumulator struct {
 	TopicPartition
 	producer *Producer
+	line     wait.Line // of the senders that wait for mu
 
 	// These two are written with mu held.
 	tenure  atomic.Pointer[catalog.Tenure] // of the log that gets the next batch

@@ -18,7 +18,7 @@ func (p *Producer) lockAccumulator(ctx context.Context, topic string, to *TopicP
 			return nil, err
 		}
 		if !l.mu.TryLock() {
-			if err := wait.Lock(ctx, &l.mu); err != nil {
+			if err := l.line.Lock(ctx, &l.mu); err != nil {
 				return nil, err
 			}
 		}
@@ -93,7 +93,7 @@ func (p *Producer) accumulatorOf(tp TopicPartition) (*accumulator, error) {
 		if err != nil {
 			return nil, err
 		}
-		l = &accumulator{TopicPartition: tp, producer: p, identity: batch.NoProducer}
+		l = &accumulator{TopicPartition: tp, producer: p, line: wait.NewLine(), identity: batch.NoProducer}
 		l.tenure.Store(tenure)
 		p.accumulators[tp] = l
 		p.order = append(p.order, l)

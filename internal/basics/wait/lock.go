@@ -1,13 +1,6 @@
 package wait
 
-import (
-	"context"
-	"runtime"
-)
-
-// lockYields is how often Lock yields before it starts a goroutine that waits for the mutex. That goroutine holds the
-// mutex until its caller runs again, so all other callers would have to start one too.
-const lockYields = 16
+import "context"
 
 // Mutex is a lock with TryLock, such as *sync.Mutex and *sync.RWMutex.
 type Mutex interface {
@@ -25,12 +18,6 @@ func Lock(ctx context.Context, mu Mutex) error {
 	if ctx.Done() == nil {
 		mu.Lock()
 		return nil
-	}
-	for yields := 0; yields < lockYields && ctx.Err() == nil; yields++ {
-		runtime.Gosched()
-		if mu.TryLock() {
-			return nil
-		}
 	}
 	locked := make(chan struct{})
 	go func() { // ends when the lock is free
