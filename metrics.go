@@ -75,7 +75,7 @@ func (s *Store) Metrics() Metrics {
 	}
 	m.Tier.RestorePoints = s.tierWork.pointMetrics()
 	m.Full, m.FreeBytes = s.catalog.Room()
-	lacksJournal := s.catalog.LacksJournal()
+	lacksJournal := s.catalog.LacksJournal(m.FreeBytes)
 	closed := s.catalog.Count(func(_ TopicPartition, l *log.Log, err error) {
 		m.Partitions++
 		if l == nil {

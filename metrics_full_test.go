@@ -2,6 +2,7 @@ package oncelog
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
@@ -71,11 +72,18 @@ func TestMetrics_DiskStaysFullUntilTheJournalFits(t *testing.T) {
 	if err == nil {
 		_, err = s.Append(ctx, tp, b, AppendOptions{})
 	}
-	if !errors.Is(err, ErrNoSpace) {
+	if !errors.Is(err, ErrNoSpace) || !strings.Contains(err.Error(), "needs 64 MiB") {
 		t.Fatalf("without space for the journal, the append returns %v", err)
 	}
 	mem.SetCapacity(mem.Used() + 40<<20)
 	if !s.Metrics().Full {
 		t.Error("the disk has no space for the journal, and does not count as full")
+	}
+	mem.SetCapacity(mem.Used() + 80<<20)
+	if s.Metrics().Full {
+		t.Error("the journal fits, and the disk still counts as full")
+	}
+	if _, err := s.Append(ctx, tp, b, AppendOptions{}); err != nil {
+		t.Errorf("the disk does not count as full, and the append returns %v", err)
 	}
 }

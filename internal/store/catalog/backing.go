@@ -21,7 +21,7 @@ type backing struct {
 	*wal.Manager
 	c *Catalog
 
-	isUnmade atomic.Bool // the last attempt to create the journal or the tail has failed
+	unmadeBytes atomic.Int64 // the size of the journal or the tail if the last attempt to create it has failed, or 0
 }
 
 // newBacking returns the backing of a catalog.
@@ -47,15 +47,16 @@ func (b *backing) Writer(level log.Durability) (*wal.Writer, error) {
 	if err := b.c.changeable(); err != nil {
 		return nil, err
 	}
-	make, what := b.mapFile, "make the mapped tail"
+	make, what, size := b.mapFile, "make the mapped tail", b.c.o.TailBytes
 	if fsync {
-		make, what = b.startJournal, "start the journal"
+		make, what, size = b.startJournal, "start the journal", b.c.o.JournalBytes
 	}
 	err := vfs.SyncCause(make())
-	b.isUnmade.Store(err != nil)
 	if err != nil { // The next call creates a new file.
-		return nil, fmt.Errorf("%s: %w%s", what, vfs.NoSpace(err), datadir.Advice(err))
+		b.unmadeBytes.Store(size)
+		return nil, fmt.Errorf("%s, which needs %d MiB: %w%s", what, wholeMiB(size), vfs.NoSpace(err), datadir.Advice(err))
 	}
+	b.unmadeBytes.Store(0)
 	return b.Manager.Writer(fsync), nil
 }
 

@@ -51,10 +51,10 @@ func (c *Catalog) Room() (short bool, free int64) {
 	return c.workers != nil && c.workers.Room().IsShort(), free
 }
 
-// LacksJournal reports whether appends need space for the journal or the tail, and not only for their records.
-func (c *Catalog) LacksJournal() bool {
+// LacksJournal reports whether appends need more space for the journal or the tail than the free bytes of the disk.
+func (c *Catalog) LacksJournal(free int64) bool {
 	j := c.journal()
-	return (c.backing != nil && c.backing.isUnmade.Load()) || (j != nil && j.IsOutOfSpace())
+	return (c.backing != nil && free < c.backing.unmadeBytes.Load()) || (j != nil && j.IsOutOfSpace())
 }
 
 // JournalErr returns the error with which the journal has failed, or nil.

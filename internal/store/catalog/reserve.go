@@ -367,10 +367,12 @@ func (r *reserve) advice(journalBytes int64) string {
 	r.mu.Lock()
 	need := r.size + journalBytes // Recovery may have to write all of the journal's records to their segments.
 	r.mu.Unlock()
-	const mib = 1 << 20
 	return fmt.Sprintf(". Free at least %d MiB outside the data directory, or enlarge the disk. Do not delete any .log file, "+
-		"checkpoint or oncelog.* file, because the acknowledged records depend on them. Once the store runs, it can delete topics", (need+mib-1)/mib)
+		"checkpoint or oncelog.* file, because the acknowledged records depend on them. Once the store runs, it can delete topics", wholeMiB(need))
 }
+
+// wholeMiB returns a size in MiB, rounded up.
+func wholeMiB(size int64) int64 { return (size + 1<<20 - 1) >> 20 }
 
 func ignoreMissing(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
