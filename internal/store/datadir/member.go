@@ -112,8 +112,9 @@ func RefuseMember(fsys vfs.FS, dir string, m *Manifest, writes bool) error {
 	case !node && (m == nil && !applied || m != nil && !m.IsMember()):
 		return nil
 	case writes:
-		return fmt.Errorf("%w, and only its node may change it: start the node with its --cluster and --node flags, "+
-			"and the other nodes repair any damage. To make it a plain store for good: oncelog cluster detach %s", ErrMember, text.ShellWord(dir))
+		return fmt.Errorf("%w, and only its node may change it: start the node with its --cluster and --node flags. "+
+			"To get rid of damage, give it an empty directory while the other nodes are in sync, and keep this one until it has caught up. "+
+			"To make this one a plain store for good: oncelog cluster detach %s", ErrMember, text.ShellWord(dir))
 	case !clean:
 		return fmt.Errorf("%w, which is running or was not stopped cleanly, so its partitions may lack records: "+
 			"start the node if it is down, let it apply its Raft log, stop it cleanly, and try again. "+

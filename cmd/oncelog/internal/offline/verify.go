@@ -92,11 +92,19 @@ func (v *verification) run(ctx context.Context, dirs []string) error {
 	case v.damage > 0 && v.damagedDir == "":
 		return &ui.ExitError{Code: ui.ExitDamaged, Err: errors.New("there is damage in the bucket: 'oncelog verify --help' says what to do")}
 	case v.damage > 0:
-		return &ui.ExitError{Code: ui.ExitDamaged, Err: fmt.Errorf("there is damage: 'oncelog repair %s' shows what can be kept", v.damagedDir)}
+		return &ui.ExitError{Code: ui.ExitDamaged, Err: damageError(v.fs, v.damagedDir)}
 	case v.incomplete:
 		return &ui.ExitError{Code: ui.ExitFailed}
 	}
 	return nil
+}
+
+// damageError returns the error that says what to do about damage in a log directory.
+func damageError(fsys vfs.FS, dir string) error {
+	if err := memberRefusal(fsys, dir, true); err != nil {
+		return fmt.Errorf("there is damage in %w", err)
+	}
+	return fmt.Errorf("there is damage: 'oncelog repair %s' shows what can be kept", dir)
 }
 
 // holderOf returns dir, or its log directory if dir is the directory of a partition.
