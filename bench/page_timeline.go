@@ -7,18 +7,19 @@ import (
 	"strings"
 )
 
-// timeCharts returns the charts of the rate and the p99 latency over time, for each result of a long run.
+// timeCharts returns the charts of the rate and the latency over time, for each result of a long run.
 func timeCharts(r *Report) (charts []chart) {
 	for i := range r.Results {
 		one := &r.Results[i]
 		over := chart{X: "seconds", linearX: true, xText: func(v float64) string { return fmt.Sprint(int(v)) }}
 		rate, latency := over, over
 		rate.Title, rate.yText = "throughput: "+one.What(), func(v float64) string { return figureText(MetricOps, v) }
-		latency.Title, latency.yText, latency.logY = "p99 latency: "+one.What(), durationText, true
+		latency.Title, latency.yText, latency.logY = "latency: "+one.What(), durationText, true
 		for _, s := range one.Timeline {
 			rate.addPoint(one.Who(), true, pointAt(float64(s.Number), s.Rate))
 			if s.P99 > 0 {
-				latency.addPoint(one.Who(), true, pointAt(float64(s.Number), s.P99))
+				latency.addPoint("p99", true, pointAt(float64(s.Number), s.P99))
+				latency.addPoint("longest", false, pointAt(float64(s.Number), max(s.Max, s.P99)))
 			}
 		}
 		charts = append(charts, rate, latency)

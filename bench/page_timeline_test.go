@@ -13,11 +13,14 @@ func TestPage_OverTime(t *testing.T) {
 	one.Latency = &Latency{P50: 100, P99: 900, P999: 5000, Max: 9000}
 	one.Percentiles = map[float64]float64{50: 100, 99: 900, 99.9: 5000}
 	for i, rate := range []float64{4000, 0, 2000} {
-		one.Timeline = append(one.Timeline, Second{Number: i + 1, Rate: rate, P99: rate / 10})
+		one.Timeline = append(one.Timeline, Second{Number: i + 1, Rate: rate, P99: rate / 10, Max: rate * 40})
 	}
 	charts := timeCharts(r)
 	if len(charts) != 2 || len(charts[0].lines[0].points) != 3 || len(charts[1].lines[0].points) != 2 {
 		t.Fatalf("want the rate of three seconds, and the latency of two: %+v", charts)
+	}
+	if longest := charts[1].lines[1]; longest.name != "longest" || longest.points[0].y != 160_000 {
+		t.Errorf("the chart does not show the stall: %+v", longest)
 	}
 	rate := &charts[0]
 	rate.findRange()
@@ -39,9 +42,13 @@ func TestRounds_OnlyTheEngineFeedsTheTimeline(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.isRun = true
+	c.pace = pace{least: c.Rounds, until: time.Now().Add(time.Hour)}
 	all, err := runRounds(t.Context(), &c, c.appendSides(t.TempDir())...)
 	if err != nil {
 		t.Fatal(err)
+	}
+	if c.another([]round{{others: 1}}, time.Now()) {
+		t.Error("a disturbed round would be replaced, although its seconds were shown")
 	}
 	meter := all[0].meter
 	for len(all[0].seconds) == 0 {

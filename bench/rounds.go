@@ -128,6 +128,9 @@ func runRounds(ctx context.Context, c *Config, sides ...namedSide) (_ []series, 
 			}
 		})
 	}
+	if all[0].meter != nil { // No round is repeated and discarded, because the result must cover the seconds that were shown.
+		c.pace = pace{}
+	}
 	defer func() {
 		for i := range all {
 			err = errors.Join(err, all[i].side.close())
