@@ -114,7 +114,11 @@ func parallelSides(c *Config, dir string) ([]namedSide, []goal) {
 // adviseParallel says which journal is faster, given the rates of the rounds with the parallel one on and off.
 func adviseParallel(on, off []float64) string {
 	const choice = "set oncelog.journal.parallel=false, or Options.ParallelJournal to new(false)."
-	switch d := judge(MetricMBps, off, on); d.Verdict {
+	d := judge(MetricMBps, off, on)
+	if len(on) < roundsToRepeat { // One stall can explain any difference.
+		d.Verdict = Unknown
+	}
+	switch d.Verdict {
 	case Better:
 		return fmt.Sprintf("The parallel journal is %.0f%% faster, and is the default on this machine. To turn it off, %s", 100*d.Change, choice)
 	case Worse:

@@ -96,7 +96,10 @@ func TestParallelSides(t *testing.T) {
 		t.Errorf("got %+v and %v", r.Rows, err)
 	}
 	slow, fast := []float64{100, 101, 102}, []float64{150, 151.5, 153}
-	for want, got := range map[string]string{"50% faster": adviseParallel(fast, slow), "33% slower": adviseParallel(slow, fast), "equally fast": adviseParallel(slow, slow)} {
+	for want, got := range map[string]string{
+		"50% faster": adviseParallel(fast, slow), "33% slower": adviseParallel(slow, fast), "equally fast": adviseParallel(slow, slow),
+		"cannot show": adviseParallel([]float64{10}, []float64{100}),
+	} {
 		if !strings.Contains(got, want) || !strings.Contains(got, "oncelog.journal.parallel=false") {
 			t.Errorf("got %q, want %q", got, want)
 		}
