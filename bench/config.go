@@ -292,7 +292,7 @@ func (c *Config) validateKinds() error {
 	case c.Files == Fresh && c.Workload == Pipeline:
 		return fmt.Errorf("%w: a pipeline keeps its store, which has its input", ErrInvalidConfig)
 	case c.ParallelJournal != nil && (c.Direct || c.Workload == Compaction):
-		return fmt.Errorf("%w: the parallel journal is no choice with direct writes, or for compaction", ErrInvalidConfig)
+		return fmt.Errorf("%w: the parallel journal cannot be set for compaction, or with direct writes, which use no journal", ErrInvalidConfig)
 	case c.Cache != Warm && c.Cache != Cold:
 		return fmt.Errorf("%w: cache state %q is unknown, want %s or %s", ErrInvalidConfig, c.Cache, Warm, Cold)
 	case c.Cache == Cold && c.Workload != Read:

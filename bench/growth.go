@@ -95,7 +95,7 @@ func growthSides(c *Config, dir string) ([]namedSide, []goal) {
 			sides = append(sides, namedSide{name: name(n), params: "growth/latency", metric: MetricP50, side: newTurns(c, stageAppend, job)})
 			if i > 0 {
 				goals = append(goals, goal{id: fmt.Sprintf("growth/%s=%d", kind.name, n), what: fmt.Sprintf("median latency with %d %s", n, kind.what),
-					metric: MetricP50, engine: name(n), reference: name(1), baseline: "only one", bound: atMost(1.5)})
+					metric: MetricP50, engine: name(n), reference: name(1), baseline: "only one of them", bound: atMost(1.5)})
 			}
 		}
 	}
@@ -164,9 +164,9 @@ func linearSides(c *Config, dir string) ([]namedSide, []goal) {
 	}
 	return sides, []goal{
 		{id: "growth/memory", what: fmt.Sprintf("memory for each of %d ongoing transactions", many), metric: unitBytes,
-			engine: name("memory", many), reference: name("memory", few), baseline: fmt.Sprint("the same with only ", few), bound: atMost(1.5)},
+			engine: name("memory", many), reference: name("memory", few), baseline: counted(few, "ongoing transaction"), bound: atMost(1.5)},
 		{id: "growth/start", what: fmt.Sprintf("startup time for each of %d ongoing transactions", many), metric: unitMicroseconds,
-			engine: name("open", many), reference: name("open", few), baseline: fmt.Sprint("the same with only ", few), bound: atMost(1.5)},
+			engine: name("open", many), reference: name("open", few), baseline: counted(few, "ongoing transaction"), bound: atMost(1.5)},
 	}
 }
 

@@ -21,7 +21,7 @@ func queueSides(c *Config, dir string) ([]namedSide, []goal) {
 		sides = append(sides, namedSide{name: reference, params: c.name() + "/queue", metric: MetricOps, side: newTurns(c, reference, plain)})
 	}
 	return sides, []goal{{id: "P9/queue", metric: MetricOps, reference: reference, baseline: "transactions without a queue", bound: atLeast(0.7),
-		what: fmt.Sprintf("transactions with one queued job, %d workers", c.Writers)}}
+		what: fmt.Sprintf("transactions that take a job from a queue, %d workers", c.Writers)}}
 }
 
 // queueInput is the partition whose records the workers share.

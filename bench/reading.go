@@ -11,7 +11,7 @@ var limitTexts = map[string]string{
 	"floor":                 "a program that only copies the bytes and computes their checksum",
 	"prototype":             "a program that only fills a buffer and writes it to files in the background",
 	"raw flush":             "a program that only writes the bytes to one file and flushes it",
-	"raw group commit":      "a program whose writers only share the writes and flushes of one file",
+	"raw group commit":      "a program that does only a group commit to one file",
 	rawDriveSide:            "a program that only writes and flushes large blocks, eight at a time",
 	rawPipelineSide:         "a program that only checks, decodes, encodes and writes the same batches",
 	"scan and rewrite":      rewriteText,

@@ -72,7 +72,7 @@ func (r *benchRun) flags(cmd *cobra.Command) {
 	r.commonFlags(cmd)
 	f := cmd.Flags()
 	f.BoolVar(&r.config.Direct, "direct", false, "open the store without the write buffer and the journal")
-	parallel := f.String("parallel-journal", "", "turn the journal's path for many cores on or off (default on from eight cores)")
+	parallel := f.String("parallel-journal", "", "`on|off`: write the journal from several cores (default on from eight cores)")
 	ui.CompleteChoices(cmd, "parallel-journal", "on", "off")
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
 		choices := map[string]*bool{"": nil, "on": new(true), "true": new(true), "off": new(false), "false": new(false)}

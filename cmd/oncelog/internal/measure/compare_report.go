@@ -50,7 +50,11 @@ func showComparison(w io.Writer, c *bench.Comparison, a, b string) {
 		fmt.Fprintf(w, differenceRow, side, ui.InertLine(string(d.Metric)), narrowText(d.A.Median), rangeText(d.A),
 			narrowText(d.B.Median), rangeText(d.B), changeText(&d), pText(&d), d.Verdict)
 	}
-	fmt.Fprintf(w, "\n%s\n\n", differencesLegend)
+	fmt.Fprintf(w, "\n%s\n", differencesLegend)
+	if slices.ContainsFunc(c.Differences, func(d bench.Difference) bool { return d.Side == "flusher" }) {
+		fmt.Fprintln(w, "The row flusher is the processor time of each operation that cannot run in parallel.")
+	}
+	fmt.Fprintln(w)
 	showVerdicts(w, c)
 }
 

@@ -24,7 +24,7 @@ They print how much disk space and time they need, and do not start if there is
 too little space. Each figure is the median of several rounds.
 
 If the rounds of a workload or a load add up to ten seconds, it also prints the
-rate and the p99 latency of each second, and --html plots them. These rates
+rate and the latencies of each second, and --html plots them. These rates
 include the time in which the benchmark builds its records.
 
 --profile has two meanings. With a broker, it names a saved connection, as in

@@ -10,7 +10,7 @@ import (
 )
 
 // suiteRow lays out a line of a suite in at most 100 columns.
-const suiteRow = "%-58s %12s %12s %6s  %s"
+const suiteRow = "%-58s %12s %12s %8s  %s"
 
 const shareNote = `SHARE is how close oncelog comes to this machine's LIMIT, which a minimal program measures in
 alternating rounds. Higher is better, also for times. Above 100%, oncelog was the faster one.`
@@ -25,6 +25,7 @@ rounds, run this on an idle machine: oncelog bench suite standard --only `
 func suiteText(r *bench.Report, goals bool) string {
 	var b strings.Builder
 	suiteLine(&b, "MEASURED", "RESULT", "LIMIT", "SHARE", "")
+	suiteLine(&b, "", "oncelog", "bare program", "of limit", "")
 	noisy := "" // the first group with a noisy row
 	for _, p := range bench.Promises() {
 		rows := slices.DeleteFunc(slices.Clone(r.Rows), func(row bench.Row) bool {
@@ -43,9 +44,6 @@ func suiteText(r *bench.Report, goals bool) string {
 	if slices.ContainsFunc(r.Rows, func(row bench.Row) bool { return row.Share != nil }) {
 		fmt.Fprintln(&b, shareNote)
 	}
-	if slices.ContainsFunc(r.Rows, func(row bench.Row) bool { return row.Bottleneck != nil }) {
-		fmt.Fprintln(&b, flusherNote)
-	}
 	if noisy != "" {
 		fmt.Fprintf(&b, "\n%s%s\n", noiseNote, noisy)
 	}
@@ -60,6 +58,9 @@ func suiteText(r *bench.Report, goals bool) string {
 
 // showGroup prints measured rows, and then how their limit was measured.
 func showGroup(w io.Writer, p bench.Promise, rows []bench.Row, goals bool) {
+	if slices.ContainsFunc(rows, func(row bench.Row) bool { return row.Bottleneck != nil }) {
+		fmt.Fprintln(w, "  "+flusherNote)
+	}
 	limitedBy := ""
 	for i := range rows {
 		row := &rows[i]

@@ -101,6 +101,9 @@ func showSpread(w io.Writer, indent, name string, text func(float64) string, rou
 		return
 	}
 	line := fmt.Sprintf("%s (%s to %s in %s)", text(stats.Median(rounds)), text(slices.Min(rounds)), text(slices.Max(rounds)), counted(len(rounds), "round"))
+	if len(rounds) == 1 {
+		line = text(rounds[0]) + " (in 1 round)"
+	}
 	if (&bench.Result{Samples: rounds}).Noisy() {
 		line += "  noisy"
 	}
@@ -138,7 +141,11 @@ func workloadNotes(r *bench.Report) (notes string) {
 	if others := r.Others(); others > bench.BusyShare {
 		notes += fmt.Sprintf("Other programs used %.0f%% of the processors during this run.\n", 100*others)
 	}
-	if slices.ContainsFunc(r.Results, func(one bench.Result) bool { return one.Noisy() }) {
+	isNoisy := func(one bench.Result) bool {
+		rate := bench.Result{Samples: rates(one.Ops, one.Seconds)}
+		return one.Noisy() || rate.Noisy()
+	}
+	if slices.ContainsFunc(r.Results, isNoisy) {
 		notes += "A figure is noisy if its rounds differ by more than 25%, or are fewer than three.\n"
 	}
 	first := &r.Results[0]
