@@ -189,7 +189,7 @@ func (s *sent) awaitIn(ctx context.Context, t *catalog.Tenure) error {
 // pendingError returns the error for records that could not be appended now. They will be
 // appended as soon as possible, so sending them again would store them twice.
 func pendingError(err error) error {
-	return fmt.Errorf("%w: still on the way: %w", ErrOutcomeUnknown, err)
+	return fmt.Errorf("%w: the records may still be stored: %w", ErrOutcomeUnknown, err)
 }
 
 // definite returns an error that matches everything that err matches, except ErrOutcomeUnknown. A loss must not make

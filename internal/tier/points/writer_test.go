@@ -265,7 +265,7 @@ func TestWrite_RemovedRecordsLeaveTheBucket(t *testing.T) {
 	if !slices.ContainsFunc(s.bucket.Names(), has) {
 		t.Fatal("the bucket never had the record")
 	}
-	for range 24 + 24 + 3 { // the bound of docs/how-to/restore.md
+	for range 24 + 24 + 3 { // the bound of docs/concepts/retention-and-compaction.md
 		s.Work(ctx)
 		s.after(time.Hour)
 	}

@@ -102,7 +102,7 @@ func (l *findingList) addTier(m *oncelog.TierMetrics, now time.Time, inCluster b
 			"or a copy of the bucket, or give up their records with 'oncelog topic trim'.", m.MissingSegments), "bucket"})
 	remedy := "Put back the topic that is lost, or stop the broker and run 'oncelog repair' with --tier."
 	if inCluster { // The command repair refuses the directory of a node.
-		remedy = "The log names them, and docs/how-to/tiering.md explains what to do when the disk loses data."
+		remedy = "The log names them, and docs/how-to/troubleshoot.md explains what to do when the disk loses data."
 	}
 	l.add(m.UnusedSegments > 0, finding{levelWarning, "The bucket has segments that no partition serves",
 		fmt.Sprintf("They may have the only copy of records, so all %d are kept. %s", m.UnusedSegments, remedy), "bucket"})

@@ -34,7 +34,7 @@ func newDetachCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(s.Stderr, "oncelog: %s is a plain store. What the cluster acknowledged without this node is lost in it. "+
+		fmt.Fprintf(s.Stderr, "oncelog: %s is a plain store. If this node was behind the others, it lacks their latest records. "+
 			"Keep the other nodes stopped, or clients will see two histories\n", args[0])
 		if d.RolledBack {
 			fmt.Fprintf(s.Stderr, "oncelog: %s\n", DescribeRollback(args[0]))

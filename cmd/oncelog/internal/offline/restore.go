@@ -277,7 +277,7 @@ func objectionTo(stores []points.Store, history tier.ID, stopped bool) (flag str
 		case stopped || s.Active.IsZero(): // the latter was never started
 			return "", nil
 		case time.Since(s.Active) < activeAge:
-			return "--force", fmt.Errorf("%s was active at %s and may be running, which would lose its tiered records; stop it cleanly. "+
+			return "--force", fmt.Errorf("%s was active at %s and may be running. Deleting a running store loses its tiered records, so stop it cleanly. "+
 				"If it is a cluster or was killed, wait until %s, and add --stopped (--force does not wait)",
 				history, ui.TimeText(s.Active.UnixMilli()), ui.TimeText(s.Active.Add(activeAge).UnixMilli()))
 		}

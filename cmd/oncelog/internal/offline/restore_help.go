@@ -17,8 +17,8 @@ The bucket keeps the objects of each store, also of a lost one or of a trial
 restore, until you delete them with --forget.
 
 If the newest point lacks packs or the last segments of a partition, the command
-takes an earlier point that has their records. If there is only one that lacks
-them too, it stops and names the points, of which you choose one with --point.
+takes an earlier point that has their records. If the earlier points lack these
+records too, the command stops and lists them. Choose one with --point.
 
 A row is printed for each difference between the point and the bucket:
 
