@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/oncelog/oncelog/bench"
@@ -17,6 +18,8 @@ const (
 
 	pipelineRate = "records/s of a pipeline"
 )
+
+var errAborted = errors.New("a transaction of the pipeline was aborted")
 
 // pipeline measures the exactly-once loop of a member of a group: it polls records, produces them again, and commits
 // them with its offsets. It writes to the topic that it reads, so its input never ends.
@@ -31,7 +34,7 @@ func (m *measurement) pipeline(ctx context.Context) error {
 		return err
 	}
 	defer session.Close()
-	if _, err := copyOnce(ctx, session); err != nil { // The first pass joins the group, and gets a producer id.
+	if err := copyFirst(ctx, session); err != nil {
 		return err
 	}
 	usedBefore, _, err := m.broker.usage()
@@ -66,12 +69,29 @@ func (m *measurement) fillPipeline(ctx context.Context) error {
 	return all[0].ProduceSync(ctx, backlog...).FirstErr()
 }
 
+// copyFirst commits the transaction that joins the group and gets a producer id. A new Kafka refuses members until it
+// has created its topic for offsets, and the client aborts its next transaction after such a refusal.
+func copyFirst(ctx context.Context, s *kgo.GroupTransactSession) error {
+	deadline := time.Now().Add(startMax)
+	for {
+		_, err := copyOnce(ctx, s)
+		_, isJoining := errors.AsType[*kgo.ErrGroupSession](err)
+		mayPass := (isJoining && kerr.IsRetriable(err)) || errors.Is(err, errAborted)
+		if !mayPass || time.Now().After(deadline) {
+			return err
+		}
+	}
+}
+
 // copyOnce commits one transaction, and returns how many records it had.
 func copyOnce(ctx context.Context, s *kgo.GroupTransactSession) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, startMax)
 	defer cancel()
 	fetched := s.PollRecords(ctx, pipelineRecords)
-	if err := errors.Join(fetched.Err(), s.Begin()); err != nil {
+	if err := fetched.Err(); err != nil {
+		return 0, err
+	}
+	if err := s.Begin(); err != nil {
 		return 0, err
 	}
 	sent := kgo.AbortingFirstErrPromise(s.Client())
@@ -83,7 +103,7 @@ func copyOnce(ctx context.Context, s *kgo.GroupTransactSession) (int, error) {
 	}
 	committed, err := s.End(ctx, kgo.TryCommit)
 	if err == nil && !committed {
-		err = errors.New("a transaction of the pipeline was aborted")
+		err = errAborted
 	}
 	return fetched.NumRecords(), err
 }
