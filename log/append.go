@@ -248,6 +248,9 @@ func (l *Log) appendLocked(a *Appended, r *request, d *batch.Draft) error {
 	if r.expect != 0 && r.expect != ExpectOffset(end) {
 		return &UnexpectedEndError{Expected: r.expect.offset(), End: end}
 	}
+	if c := l.config.Load(); int64(r.header.Size) > c.SegmentBytes && !r.accepted {
+		return fmt.Errorf("%w: %d bytes, segments of %d", ErrBatchTooLarge, r.header.Size, c.SegmentBytes)
+	}
 	r.header.BaseOffset = end
 	var at wal.Target
 	err := l.makeRoomLocked(&r.header, r.now, r.reserve)

@@ -9,12 +9,9 @@ import (
 )
 
 // makeRoomLocked rolls the active segment if a batch needs a new one. It returns lackBlocks if the
-// segment must be extended first.
+// segment must be extended first. A batch that is larger than a segment gets one of its own.
 func (l *Log) makeRoomLocked(h *batch.Header, now int64, reserve Reserve) error {
 	c := l.config.Load()
-	if int64(h.Size) > c.SegmentBytes {
-		return fmt.Errorf("%w: %d bytes, segments of %d", ErrBatchTooLarge, h.Size, c.SegmentBytes)
-	}
 	if h.LastOffset() < h.BaseOffset {
 		return fmt.Errorf("%w: offsets are used up", batch.ErrInvalidRecord)
 	}

@@ -37,7 +37,7 @@ func (h held) Append(ctx context.Context, b batch.Batch, options AppendOptions) 
 // AppendTo does the same as Append, and stores the result in *a. With built the caller promises
 // that it made b with a batch.Builder, as a producer or coordinator may send it, and that the
 // records have at most batch.DefaultDecompressedMax bytes. Checksum and structure are not
-// checked then; the rules of the topic are, except its batch size with owner.BuiltOfAnySize.
+// checked then; the rules of the topic are, except as owner.BuiltOfAnySize and owner.Accepted describe.
 func (h held) AppendTo(ctx context.Context, a *Appended, b batch.Batch, options *AppendOptions, built owner.Built) error {
 	return h.log.appendBatch(ctx, a, b, options, built)
 }
