@@ -8,7 +8,7 @@ import (
 // Reopen opens a partition again after an I/O error disabled its appends, or after it failed to
 // open with the store and was repaired since. It is read again from its recovery point on.
 // If it has lost records, its ongoing transactions are aborted, and groups that are beyond its end
-// go back. Reopen does nothing if the partition is available.
+// go back. Producers append the records again that they still keep. Reopen does nothing if the partition is available.
 //
 // If a lack of file descriptors or space has made a partition unavailable, the store reopens it by
 // itself. Once the journal has failed, Reopen returns ErrLatched: close the store and open it again.

@@ -123,6 +123,9 @@ func (o *openProducers) followPartitions() {
 	for _, p := range o.list() {
 		p.followPartitions()
 	}
+	for _, p := range o.holding() { // The timer appends what Reopen has dropped, even if the program makes no call.
+		p.arm(0)
+	}
 }
 
 // holding returns the producers that hold records, in the order of their ids. Transactional producers are left
