@@ -49,7 +49,9 @@ func (k *clustered) endRequests(closing bool) {
 	})
 	for _, c := range busy {
 		// The context of the connection stays: a change that completes later must also reach the role.
-		if c.hurry(); closing && c.closeSocket() == nil {
+		c.hurry()
+		if closing && c.beginParting() {
+			c.closeWrite()
 			closed = append(closed, c)
 		}
 	}

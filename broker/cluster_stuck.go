@@ -57,7 +57,7 @@ func (l *lateOffsets) expect(c *conn, id string) {
 		l.mu.Unlock()
 		if late && c.ctx.Err() == nil {
 			c.logClosed(errOffsetsLate)
-			c.abort()
+			c.hangUp()
 		}
 	})
 	l.timers[id] = timer
@@ -115,7 +115,7 @@ func (k *clustered) freeInherited(r *role) {
 		for _, c := range idle {
 			if c.standby.CompareAndSwap(standbyWatched, standbyBegun) && r.ending.Err() == nil && len(open) > 0 && c.ctx.Err() == nil {
 				c.logClosed(errOffsetsLate)
-				c.abort()
+				c.hangUp()
 			}
 		}
 	}

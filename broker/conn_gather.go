@@ -86,7 +86,7 @@ func (c *conn) flushOrClose() { c.closeAfter(c.flush()) }
 func (c *conn) closeAfter(err error) {
 	if err != nil {
 		c.logEnd(err)
-		c.close()
+		c.hangUp()
 	}
 }
 

@@ -28,3 +28,17 @@ func (u *unread) atLeast() int {
 	}
 	return int(u.n)
 }
+
+// hasQueuedBytes reports whether the kernel has bytes of a socket that are unread or unsent. The socket may be nil.
+func hasQueuedBytes(socket syscall.RawConn) bool {
+	if socket == nil {
+		return false
+	}
+	const unsentBytes = 0x894b // SIOCOUTQNSD
+	var unsent int32
+	// Both calls fail if the connection is closed or is not TCP, and then nothing waits to be sent.
+	_ = socket.Control(func(fd uintptr) {
+		_, _, _ = syscall.RawSyscall(syscall.SYS_IOCTL, fd, unsentBytes, uintptr(unsafe.Pointer(&unsent)))
+	})
+	return unsent > 0 || newUnread(socket).atLeast() > 0
+}

@@ -10,3 +10,5 @@ type unread struct{}
 func newUnread(syscall.RawConn) *unread { return nil }
 
 func (*unread) atLeast() int { return 0 }
+
+func hasQueuedBytes(syscall.RawConn) bool { return false }

@@ -19,6 +19,7 @@ func (c *conn) write(q *request) error {
 		c.answered = true
 		c.linger(-1)
 	}
+	c.parting.responded.Store(int64(time.Since(processStart)))
 	resp.SetVersion(h.version)
 	q.call.metering.report(resp)
 	if q.api != nil {
@@ -140,7 +141,7 @@ func (c *conn) beginPart() (most int, err error) {
 func (c *conn) writeUntil(t time.Time) error {
 	err := c.out.SetWriteDeadline(t)
 	if err == nil && c.broker.stopping.Err() != nil { // read after the deadline was set, which Close sets again
-		err = c.out.SetWriteDeadline(time.Unix(0, c.broker.stopBy.Load()))
+		err = c.out.SetWriteDeadline(c.broker.stoppingDeadline())
 	}
 	return err
 }

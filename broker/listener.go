@@ -21,7 +21,8 @@ type Listener struct {
 	// Address is a host and port; port 0 is a free one. "": a free port on 127.0.0.1.
 	Address string
 	// Open is an open listener to use instead of Address, such as one within the process. The
-	// broker closes it.
+	// broker closes it. If it wraps TCP connections, they should keep the method CloseWrite, without
+	// which clients may lose their last responses when the broker stops.
 	Open net.Listener
 	// Listen opens Address, once for each virtual broker, unless Open is set; nil: net.Listen.
 	Listen func(network, address string) (net.Listener, error)

@@ -110,7 +110,7 @@ func (b *Broker) reclaimOnce(now time.Time, waited time.Duration) {
 		receives := c.receiving.stalled(now, patient) && (spoolFull || !c.spoolsRequest.Load())
 		if (sends || receives) && c.ctx.Err() == nil {
 			c.logClosed(errStalled)
-			c.abort()
+			c.hangUp()
 		}
 	}
 }

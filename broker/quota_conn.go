@@ -231,7 +231,7 @@ func (b *Broker) throttleNew(c *conn) bool {
 	b.work.Go(func() { // ends after the wait
 		defer t.held.Add(-1)
 		_ = wait.Sleep(b.stopping, delay)
-		c.abort()
+		c.close()
 	})
 	return true
 }
