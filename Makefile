@@ -118,14 +118,14 @@ cluster-chaos: ## three nodes under faults of processes, links, disks, clocks an
 cluster-resume: ## time the consumers and transactional producers of three libraries after a leader is isolated, hangs or is paused
 	@GO="$(GO)" GOFLAGS="$(GOFLAGS) -tags=$(TAGS)" SEED=$(SEED) RESUMETIME=$(RESUMETIME) FAULTS='$(FAULTS)' ./scripts/clients/run.sh cluster-resume
 
-cluster-upgrade: ## upgrade three nodes of each release since 0.3.0 one at a time under writes, and take one back; needs the git history
+cluster-upgrade: ## upgrade three nodes of each release since 0.3.0 one at a time under writes, and take one back; needs the git history: RELEASES=0.7.0
 	@GO="$(GO)" SEED=$(SEED) ./scripts/cluster-upgrade.sh "$(TAGS)"
 
 clients: ## run the test suites of Kafka's clients against oncelog serve: SUITE="kgo librdkafka"; empty: all; NODES=3: a cluster
 	@GO="$(GO)" NODES=$(NODES) ./scripts/clients/run.sh $(SUITE)
 
-chaos: ## three client libraries copy records in a chain while the broker is killed RESTARTS (40) times
-	@GO="$(GO)" ./scripts/clients/run.sh chaos
+chaos: ## three client libraries copy records in a chain while the broker is killed RESTARTS (40) times, and each produces at full speed through STOPS (24) graceful restarts
+	@GO="$(GO)" ./scripts/clients/run.sh chaos graceful
 
 test: ## all tests, with invariants and the fuzz corpora; the longest try a sample of their cases: PKG=packages
 	@GO="$(GO)" ./scripts/test.sh sampled "$(TAGS)" $(PKG)

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the usual linter of each scripting language: ShellCheck, Ruff for Python, and Biome for JavaScript.
-# The Python and JavaScript files are all tests, so they have no type annotations to check.
+# The Python and JavaScript files are all tests, so no type checker runs.
 set -euo pipefail
 
 cd "$(dirname "$0")/.."

@@ -14,6 +14,7 @@
 # INSTALL=1 installs suites and does not run them. KAFKA=4.1.2 runs a suite against that version of Apache Kafka instead, to see
 # what it answers. NODES=3 runs it against a cluster, with replication factor 3; where a suite kills the
 # broker, it kills the leader. PORTS=20000-28999 is where servers listen, unless a suite has fixed ports.
+# OLD is the absolute path of a command to test instead of this checkout, such as that of an earlier release.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
@@ -23,9 +24,9 @@ cd "$here/../.."
 	exit 2
 }
 export CACHE=${XDG_CACHE_HOME:-$HOME/.cache}/oncelog-clients
-export ONCELOG=$PWD/bin/oncelog
+export ONCELOG=${OLD:-$PWD/bin/oncelog}
 mkdir -p "$CACHE" bin/clients
-"${GO:-go}" build -o "$ONCELOG" ./cmd/oncelog
+[[ -n ${OLD:-} ]] || "${GO:-go}" build -o "$ONCELOG" ./cmd/oncelog
 
 suites=("$@")
 [[ $# -gt 0 ]] || mapfile -t suites < <(awk '!/^#/ && NF { print $1 }' "$here/suites.txt")
