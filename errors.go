@@ -45,7 +45,7 @@ var (
 	ErrFault            = log.ErrFault                          // a file was cut or its disk failed while its records were used in place; read again
 	ErrBatchTooLarge    = log.ErrBatchTooLarge                  // larger than a segment may be
 	ErrOutOfOrder       = producerstate.ErrOutOfOrderSequence   // a batch of the producer is missing before this one
-	ErrDuplicate        = producerstate.ErrDuplicateSequence    // stored before, but too long ago to return its offset
+	ErrDuplicate        = producerstate.ErrDuplicateSequence    // known to be stored, but not as one of the last five batches
 	ErrFenced           = producerstate.ErrInvalidProducerEpoch // a newer instance of the producer has written
 	ErrTxnState         = producerstate.ErrInvalidTxnState      // the batch does not fit the state of its transaction
 	ErrTooManyProducers = producerstate.ErrTooManyProducers     // a broker's limit leaves no room for a new producer; try again later

@@ -294,6 +294,9 @@ func (l *Log) appendLocked(a *Appended, r *request, d *batch.Draft) error {
 // answerUnstoredLocked answers a batch that the producer table has refused with err, or that is already in the log.
 // For the latter it sets *a and r.safe.
 func (l *Log) answerUnstoredLocked(a *Appended, r *request, verdict producerstate.Verdict, err error) error {
+	if err == producerstate.ErrForgotten {
+		return lackRecall
+	}
 	if err == producerstate.ErrTooManyProducers {
 		l.rememberOverLimitLocked(r.header.Producer, r.header.BaseSequence, r.now)
 	}

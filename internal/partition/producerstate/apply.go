@@ -65,6 +65,10 @@ func (t *Table) ApplyData(h *batch.Header, now int64) {
 		t.forgetBatches(e)
 		e.epoch = h.Producer.Epoch
 	}
+	if e.last.lastSequence == batch.None || !batch.FollowsSequence(e.last.lastSequence, h.BaseSequence) {
+		e.past = 0
+	}
+	e.past = e.past.plus(h.LastOffsetDelta)
 	t.age(handle, e)
 	e.last.lastOffset, e.last.timestamp = h.LastOffset(), h.MaxTimestamp
 	e.last.lastSequence, e.last.offsetDelta = h.LastSequence(), h.LastOffsetDelta

@@ -74,8 +74,8 @@ type Verdict struct {
 
 // Check decides on a batch with the rules of the package comment. It changes nothing.
 // Errors: *EpochError (ErrInvalidProducerEpoch), *SequenceError (ErrOutOfOrderSequence,
-// ErrDuplicateSequence), ErrInvalidTxnState, ErrCoordinatorFenced, ErrTooManyProducers. It
-// allocates only to refuse.
+// ErrDuplicateSequence), ErrInvalidTxnState, ErrCoordinatorFenced, ErrTooManyProducers,
+// ErrForgotten. It allocates only to refuse.
 func (t *Table) Check(r *Request) (Verdict, error) {
 	h := r.Header
 	switch {
@@ -90,9 +90,13 @@ func (t *Table) Check(r *Request) (Verdict, error) {
 	e := t.lookup(h.Producer.ID)
 	known := e != &absent
 	client := r.Origin == OriginClient
-	if client && known && e.epoch == h.Producer.Epoch { // D1
+	follows := e.epoch == h.Producer.Epoch && known && batch.FollowsSequence(e.lastSequence(), h.BaseSequence) // D11
+	if client && known && e.epoch == h.Producer.Epoch {                                                        // D1
 		if b := t.find(e, h.BaseSequence, h.LastSequence()); b != nil {
 			return Verdict{Duplicate, b.firstOffset(), b.lastOffset, b.timestamp}, nil
+		}
+		if !follows && t.isForgotten(e, h) { // D16
+			return Verdict{}, ErrForgotten
 		}
 	}
 	if h.Producer.Epoch < e.epoch { // D2, D4: independent of the guard
@@ -103,7 +107,6 @@ func (t *Table) Check(r *Request) (Verdict, error) {
 		return Verdict{}, fmt.Errorf("%w: producer %d epoch %d begins without a valid guard",
 			ErrInvalidTxnState, h.Producer.ID, h.Producer.Epoch)
 	}
-	follows := e.epoch == h.Producer.Epoch && known && batch.FollowsSequence(e.lastSequence(), h.BaseSequence) // D11
 	if client && !follows {
 		if err := t.checkSequence(r, e, known); err != nil {
 			return Verdict{}, err
@@ -154,7 +157,7 @@ func (t *Table) checkSequence(r *Request, e *entry, known bool) error {
 		return nil
 	}
 	err := &SequenceError{Producer: h.Producer, Want: nextSequence(last), Got: first, Err: ErrOutOfOrderSequence} // D10
-	if storedBefore(e, h) {
+	if e.storedBefore(h) {
 		err.Err = ErrDuplicateSequence
 	}
 	return err
@@ -165,22 +168,6 @@ func nextSequence(last int32) int32 {
 		return 0
 	}
 	return batch.AddSequence(last, 1)
-}
-
-// storedBefore reports whether all sequences of a batch are at or below the last accepted
-// one of its epoch. Sequences wrap at 2^31, so "below" means the nearer half of the ring.
-// It also cannot be further back than there are offsets below the last one, because each
-// sequence has used one. In doubt the result is false: reporting a gap costs the client a
-// retry, but reporting a stored batch can lose a record.
-func storedBefore(e *entry, h *batch.Header) bool {
-	if e.lastSequence() == batch.None || h.BaseSequence < 0 {
-		return false
-	}
-	behind := int64(batch.SubSequence(e.last.lastSequence, h.LastSequence()))
-	if behind >= 1<<30 {
-		return false
-	}
-	return behind+int64(h.LastOffsetDelta) <= e.last.lastOffset
 }
 
 func (t *Table) checkMarker(m *batch.Marker, tv2 bool) (Verdict, error) {

@@ -7,8 +7,8 @@
 //
 // # Guarantees
 //
-//   - Check changes nothing. Only Apply changes state, and callers call it after the
-//     batch is in the log. A failed append has no effect.
+//   - Check changes nothing. Only Apply and Recall add a batch, and callers call them after
+//     the batch is in the log. A failed append has no effect.
 //   - An entry with an ongoing transaction is never expired or evicted.
 //   - The cost of FirstUndecided, Check and Apply does not depend on the number of
 //     producers and ongoing transactions, except for cache misses. No call rehashes or
@@ -30,6 +30,7 @@
 // and last sequence:
 //
 //	D1   E known, e = E.epoch, (s,l) among the five     duplicate: answer the original
+//	D16  e = E.epoch, s may lie before the snapshot that E is from  ErrForgotten
 //	D2   transactional, none open of (id, e), e < E.epoch           ErrInvalidProducerEpoch
 //	D3   transactional, none open of (id, e), guard absent or stale ErrInvalidTxnState
 //	D4   e < E.epoch                                                ErrInvalidProducerEpoch
@@ -40,7 +41,7 @@
 //	D8   e ≠ E.epoch ≠ −1, s ≠ 0                                    ErrOutOfOrderSequence
 //	D9   e ≠ E.epoch otherwise                                      accept
 //	D10  e = E.epoch, s does not follow the last sequence           ErrOutOfOrderSequence,
-//	     or, if all of it lies at or below that                     ErrDuplicateSequence
+//	     or, if all of it is known to be stored                     ErrDuplicateSequence
 //	D11  e = E.epoch, in sequence                                   accept
 //	D12  accepted, a transaction open, batch not transactional      ErrInvalidTxnState
 //	D13  accepted, none open, batch transactional                   begins one
@@ -75,7 +76,8 @@
 // (D6) applies only to its own epoch and only while the id is unknown. Otherwise D8 and
 // D10 determine the expected sequence, and a lower one that was verified and refused, or
 // was a retry, would block the right batch. A retry that is older than the five batches
-// has its own error, which wraps Kafka's. Producers expire by the time of the append, not
+// has its own error, which wraps Kafka's. Kafka has no D16, and refuses such a retry.
+// Producers expire by the time of the append, not
 // by the time in their records. IdleFile and RestoreIdle carry idle times over a restart.
 //
 // # Memory

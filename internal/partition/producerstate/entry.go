@@ -41,6 +41,8 @@ type entry struct {
 	// Neighbours in the list that has the entry (see Table.listOf).
 	prev, next uint32
 
+	past past
+
 	epoch   int16
 	batches uint8 // 0…batchesMax, the newest included
 	cursor  uint8 // next place to write in older
@@ -89,9 +91,7 @@ func (e *entry) info() Info {
 func (t *Table) age(handle uint32, e *entry) {
 	if e.batches > 0 {
 		if e.older == 0 {
-			e.older = t.older.push()
-			t.older.at(e.older).owner = handle
-			t.limit.addOlder(1)
+			t.addOlder(handle, e)
 		}
 		t.older.at(e.older).ring[e.cursor] = e.last
 		e.cursor = (e.cursor + 1) % (batchesMax - 1)
@@ -99,10 +99,21 @@ func (t *Table) age(handle uint32, e *entry) {
 	e.batches = min(e.batches+1, batchesMax)
 }
 
+// addOlder gives e the room for the batches before its last.
+func (t *Table) addOlder(handle uint32, e *entry) {
+	e.older = t.older.push()
+	t.older.at(e.older).owner = handle
+	t.limit.addOlder(1)
+}
+
+// oldestPlace returns the place of the oldest batch in the ring of e, which has more than one batch.
+func (e *entry) oldestPlace() uint8 { return (e.cursor + batchesMax - e.batches) % (batchesMax - 1) }
+
 // forgetBatches removes all batches of e, because its epoch changed or it is removed.
 func (t *Table) forgetBatches(e *entry) {
 	e.batches, e.cursor = 0, 0
 	e.last = remembered{}
+	e.past = 0
 	if e.older == 0 {
 		return
 	}

@@ -15,9 +15,13 @@ var (
 	ErrOutOfOrderSequence = errors.New("producerstate: sequence out of order")
 
 	// ErrDuplicateSequence: the batch was stored before, but its offsets are no longer
-	// remembered. All its sequences are at or below the last accepted one of its epoch.
+	// remembered. The table has seen batches of this epoch with all of its sequences.
 	// It is not stored again. The error wraps ErrOutOfOrderSequence.
 	ErrDuplicateSequence = fmt.Errorf("producerstate: already stored, further back than is remembered: %w", ErrOutOfOrderSequence)
+
+	// ErrForgotten: the batch may be the retry of one from before the table's snapshot. The
+	// caller must give more of the log to Recall, and check again.
+	ErrForgotten = errors.New("producerstate: the batches before the snapshot are needed")
 
 	// ErrInvalidProducerEpoch: the producer, or the marker of its
 	// transaction, is older than what the partition has seen.

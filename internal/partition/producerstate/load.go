@@ -63,6 +63,8 @@ func (t *Table) load(i *Info, now int64) uint32 {
 			lastSequence: i.LastSequence,
 			offsetDelta:  i.OffsetDelta,
 		}
+		e.past = partial.plus(i.OffsetDelta)
+		t.unrecalled = max(t.unrecalled, e.last.firstOffset())
 	}
 	return handle
 }

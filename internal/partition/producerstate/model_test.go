@@ -22,6 +22,7 @@ type model struct {
 type modelProducer struct {
 	epoch       int16
 	batches     []modelBatch // at most five, oldest first
+	stored      int64        // sequences of the consecutive batches that end with the last
 	coordinator int32
 	time        int64
 	seen        int64
@@ -119,7 +120,7 @@ func (m *model) check(r Request) (Verdict, error) {
 func (m *model) stored(p *modelProducer, s, delta int64) bool {
 	const ring = 1 << 31
 	back := ((int64(p.lastSequence())-s-delta)%ring + ring) % ring
-	return back < ring/2 && back+delta <= p.batches[len(p.batches)-1].lastOffset
+	return back+delta < min(p.stored, ring/2) && back+delta <= p.batches[len(p.batches)-1].lastOffset
 }
 
 func (m *model) checkMarker(r Request) (Verdict, error) {
@@ -170,6 +171,10 @@ func (m *model) apply(h *batch.Header, marker *batch.Marker, now int64) (Complet
 		}
 		return completed, true
 	}
+	if last := p.lastSequence(); last < 0 || (int64(last)+1)%(1<<31) != int64(h.BaseSequence) {
+		p.stored = 0
+	}
+	p.stored += int64(h.LastOffsetDelta) + 1
 	p.batches = append(p.batches, modelBatch{h.BaseSequence, h.LastSequence(), h.BaseOffset, h.LastOffset(), h.MaxTimestamp})
 	if len(p.batches) > 5 {
 		p.batches = p.batches[1:]
@@ -322,6 +327,7 @@ func (m *model) reload(now int64) {
 		}
 		for i := range p.batches {
 			p.batches[i].timestamp = p.time
+			p.stored = p.batches[i].lastOffset - p.batches[i].firstOffset + 1
 		}
 		p.seen = now
 	}

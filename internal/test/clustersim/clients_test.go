@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/cluster/node"
+	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -137,12 +138,13 @@ type producer struct {
 	id        batch.Producer
 	sequences map[oncelog.TopicPartition]int32
 	sent      int
-	pending   map[oncelog.TopicPartition][]entry // of the ongoing transaction; nil without transactions
+	last      map[oncelog.TopicPartition][]request // the last five that were acknowledged; nil with transactions
+	pending   map[oncelog.TopicPartition][]entry   // of the ongoing transaction; nil without transactions
 }
 
 func (m *model) newProducer(name string) *producer {
 	id := insist(m.w, "get a producer id", func(s *oncelog.Store) (batch.Producer, error) { return s.Transactions().NewProducerID(ctx) })
-	return &producer{model: m, name: name, id: id, sequences: map[oncelog.TopicPartition]int32{}}
+	return &producer{model: m, name: name, id: id, sequences: map[oncelog.TopicPartition]int32{}, last: map[oncelog.TopicPartition][]request{}}
 }
 
 func (m *model) newTransactor(name string) *producer {
@@ -158,16 +160,38 @@ type request struct {
 	batch   batch.Batch
 	options oncelog.AppendOptions
 	entry   entry
-	offered *oncelog.Appended // of a burst: what offer has got, or the offset -1
+	offered *oncelog.Appended // what an earlier attempt has got, or the offset -1
 }
 
 func (r request) send(s *oncelog.Store) (oncelog.Appended, error) {
 	a, err := s.Append(ctx, r.tp, r.batch, r.options)
-	// A snapshot remembers only a producer's last batch, so a leader may not know the offset of an earlier one.
-	if errors.Is(err, oncelog.ErrDuplicate) && r.offered != nil && r.offered.BaseOffset >= 0 {
+	// A leader does not search the bucket for the original of a retry.
+	if errors.Is(err, oncelog.ErrOutOfOrder) && r.offered != nil && isInBucket(s, r.tp, r.offered.BaseOffset) {
 		return *r.offered, nil
 	}
 	return a, err
+}
+
+// isInBucket reports whether a store has a record only in its bucket.
+func isInBucket(s *oncelog.Store, tp oncelog.TopicPartition, offset int64) bool {
+	l, err := s.Partition(tp)
+	if err != nil {
+		return false
+	}
+	f, err := l.Read(offset, log.ReadOptions{Replica: true})
+	f.Close()
+	return errors.Is(err, log.ErrRemote)
+}
+
+// retryLast sends the last five appends to each partition of events again. They must get their original offsets.
+func (p *producer) retryLast(send func(request) oncelog.Appended) {
+	for _, tp := range events {
+		for _, r := range p.last[tp] {
+			if a := send(r); !a.Duplicate || a.BaseOffset != r.entry.offset {
+				p.w.fail("the retry of offset %d of %s returns %+v", r.entry.offset, tp, a)
+			}
+		}
+	}
 }
 
 // next returns the next append to a partition. With a negative size it is a tombstone.
@@ -199,6 +223,9 @@ func (p *producer) deliver(r request) oncelog.Appended {
 		p.pending[r.tp] = append(p.pending[r.tp], r.entry)
 	} else {
 		p.records[r.tp] = append(p.records[r.tp], r.entry)
+		r.offered = &oncelog.Appended{BaseOffset: a.BaseOffset, Duplicate: true}
+		last := append(p.last[r.tp], r)
+		p.last[r.tp] = last[max(len(last)-burstBatches, 0):]
 	}
 	return a
 }

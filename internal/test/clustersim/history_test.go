@@ -81,6 +81,7 @@ func TestHistories_SeedReproduces(t *testing.T) {
 // history is clients and faults at the same time.
 type history struct {
 	*world
+	writer   *producer // of events, without transactions; may be nil
 	model    *model
 	consumer *consumer
 	stormy   bool
@@ -157,7 +158,13 @@ func (h *history) repeat(pause time.Duration, step func()) {
 func (h *history) startClients() {
 	m := h.model
 	writer, keyed, transactor := m.newProducer("writer"), m.newProducer("keyed"), m.newTransactor("transactor")
+	h.writer = writer
+	var leader *process
 	h.repeat(400*time.Millisecond, func() {
+		if now := h.leader(); now != leader {
+			leader = now
+			writer.retryLast(func(r request) oncelog.Appended { return insist(h.world, "retry", r.send) })
+		}
 		if h.cutBytes > 0 && h.chance(0.2) {
 			writer.writeBurst(func() int { return h.rng.IntN(5000) })
 			return
@@ -473,6 +480,13 @@ func (h *history) detachOne() {
 	}
 	s, err := oncelog.Open(dir, h.storeOptions(p.files))
 	h.must(err)
+	if h.writer != nil {
+		h.writer.retryLast(func(r request) oncelog.Appended {
+			a, err := r.send(s)
+			h.must(err)
+			return a
+		})
+	}
 	if err := errors.Join(h.model.compare(s), s.Close(ctx)); err != nil {
 		h.fail("detached node %d: %v", p.number, err)
 	}

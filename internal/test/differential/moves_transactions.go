@@ -66,6 +66,9 @@ type sentBatch struct {
 func (p *producer) fill(g *gen, b, stamp object, partition string) *sentBatch {
 	next := p.next[partition]
 	sequence := g.odd(next, p.last[partition], p.last[partition], next+1, 0).(int)
+	if sequence == 0 && g.trial.sequence.restart > 0 { // After a restart, Kafka recognizes only the last batch.
+		sequence = p.last[partition]
+	}
 	maps.Copy(b, stamp)
 	if b["sequence"] = sequence; p.id != nil {
 		delete(b, "damage")

@@ -77,7 +77,7 @@ func (w *writing) append(ctx context.Context, n int) error {
 	hanging := w.progress.hanging.Load() && !p.topic.kept
 	a, err := rig.Append(ctx, w.store, p.TopicPartition, b, o)
 	switch {
-	case p.topic.kept && errors.Is(err, oncelog.ErrDuplicate), err == nil && a.Duplicate && a.LastOffset < a.LogStart:
+	case p.topic.kept && isBehind(err), err == nil && a.Duplicate && a.LastOffset < a.LogStart:
 		// An earlier child stored the batch, deleted its records, and was killed before
 		// it recorded the answer.
 		return w.records.write(knownGone, w.w.id, n, 0)
@@ -94,6 +94,12 @@ func (w *writing) append(ctx context.Context, n int) error {
 	}
 	w.countJournaled()
 	return w.records.write(acked, w.w.id, n, a.BaseOffset)
+}
+
+// isBehind reports whether a batch was refused because its producer has stored later ones.
+func isBehind(err error) bool {
+	refused, ok := errors.AsType[*oncelog.SequenceError](err)
+	return ok && refused.Got < refused.Want
 }
 
 // answered records that a batch is published, which the journal never gets if unwritten is set. At
@@ -145,7 +151,7 @@ func sendAgain(ctx context.Context, s *workload, store *oncelog.Store, last map[
 		p := &places[who.at]
 		a, err := store.Append(ctx, p.TopicPartition, b, oncelog.AppendOptions{})
 		switch {
-		case is.base < 0 && (errors.Is(err, oncelog.ErrDuplicate) || err == nil && a.Duplicate && a.LastOffset < a.LogStart):
+		case is.base < 0 && (isBehind(err) || err == nil && a.Duplicate && a.LastOffset < a.LogStart):
 		case err != nil:
 			return fmt.Errorf("batch %d of writer %d, sent to %v again: %w", is.n, who.writer, p.TopicPartition, err)
 		case !a.Duplicate || a.BaseOffset != is.base:

@@ -49,6 +49,7 @@ func (h *history) append(p *partition, l *log.Log, e entry, o log.AppendOptions)
 		r.lowest = &v
 	}
 	want := p.state.expect(r)
+	want.mayBeForgotten = want.mayBeForgotten && p.mayLack(l, want.first, want.last)
 	want.mayBeEarly = p.mayResend[id] && p.state.producers[id] == nil
 	if want.refused == nil && !want.duplicate {
 		p.inFlight = []entry{e}
@@ -59,6 +60,11 @@ func (h *history) append(p *partition, l *log.Log, e entry, o log.AppendOptions)
 	a, err := appendByAnyCall(l, e.client, o)
 	h.tracef("%s append %d %+v seq %d+%d txn %v %+v: %+v, %v", p.tp, e.header.BaseOffset, e.header.Producer, e.header.BaseSequence, e.header.LastOffsetDelta+1, e.header.IsTransactional(), o, a, err)
 	h.appended(p, l, want, a, err, o.Durability, o.NoWait)
+}
+
+// mayLack reports whether retention or compaction may have removed the batch with these offsets.
+func (p *partition) mayLack(l *log.Log, first, last int64) bool {
+	return last < l.Frontiers().LogStart || (first < p.foundTo && p.foundAt(first) == nil)
 }
 
 // appendByAnyCall does the same as Log.Append, by the call that rig.CallFor chooses.

@@ -378,16 +378,17 @@ func (h *history) checkTimes(p *partition, l *log.Log) {
 	}
 }
 
-// retryAll sends the last batch of every producer again.
+// retryAll sends the last five batches of every producer again.
 func (h *history) retryAll(p *partition, l *log.Log) {
 	for _, id := range h.ids() {
 		s := p.state.producers[id]
 		if s == nil || len(s.batches) == 0 || isCoordinator(id) {
 			continue
 		}
-		b := s.batches[len(s.batches)-1]
-		if e := h.producerBatch(p, batch.Producer{ID: id, Epoch: s.epoch}, b.first, int(b.end-b.base)+1, isTransactional(id)); !h.dead() {
-			h.append(p, l, e, log.AppendOptions{NoWait: h.disk.InSync})
+		for _, b := range slices.Clone(s.batches) {
+			if e := h.producerBatch(p, batch.Producer{ID: id, Epoch: s.epoch}, b.first, int(b.end-b.base)+1, isTransactional(id)); !h.dead() {
+				h.append(p, l, e, log.AppendOptions{NoWait: h.disk.InSync})
+			}
 		}
 	}
 }

@@ -102,8 +102,8 @@ type expectation struct {
 	duplicate bool
 	first     int64 // of the original of a duplicate
 	last      int64
-	// mayBeForgotten: an opening may have forgotten the original. Then the batch may be
-	// refused, as out of order or as stored before.
+	// mayBeForgotten: a snapshot may lack the original. If the log lacks it too, the batch may be
+	// refused as out of order.
 	mayBeForgotten bool
 	repeated       bool // a repeated marker, answered without offsets
 	// mayBeEarly: the partition refused an earlier batch of this producer, which it did not

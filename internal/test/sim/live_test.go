@@ -91,7 +91,7 @@ func liveRound(t *testing.T, mem *vfs.Mem, writers []*liveWriter, limit int64) {
 				if n.Load() > limit {
 					return
 				}
-				if errors.Is(err, oncelog.ErrDuplicate) { // its offset was forgotten with the process
+				if errors.Is(err, oncelog.ErrDuplicate) { // it is not among the last five
 					w.next++
 					continue
 				}

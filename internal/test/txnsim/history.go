@@ -272,6 +272,7 @@ func (h *history) open() bool {
 	}
 	h.check()
 	h.untilDead(h.checkNoneHangs)
+	h.untilDead(h.retryLast)
 	return !h.disk.Dead
 }
 

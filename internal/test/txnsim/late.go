@@ -35,6 +35,19 @@ func (h *history) resendLate() {
 	}
 }
 
+// retryLast sends the last five batches of every producer again.
+func (h *history) retryLast() {
+	for _, tp := range h.partitions {
+		l, err := h.store.Partition(tp)
+		if err == nil {
+			err = rig.RetryLast(h.ctx, l)
+		}
+		if err != nil {
+			h.fail("%v", err)
+		}
+	}
+}
+
 func (h *history) lateBatch() {
 	if len(h.late) == 0 {
 		return
