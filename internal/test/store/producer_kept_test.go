@@ -213,3 +213,17 @@ func TestFlush_LossInFailedJournalStays(t *testing.T) {
 		must(p.Send(ctx, "os", message("", "later")))
 	}
 }
+
+// Kept buffers are reused, so a batch allocates only the small object to which its Acks refer.
+func TestSend_OneAllocationForEachBatch(t *testing.T) {
+	if raceEnabled {
+		t.Skip("the race detector allocates")
+	}
+	ctx := t.Context()
+	s := newStore(t, 1, oncelog.Options{Manual: true, Durability: oncelog.DurabilityOS})
+	p := newProducer(t, s, oncelog.ProducerOptions{Linger: -1})
+	m := message("key", "value")
+	if n := testing.AllocsPerRun(1000, func() { must(p.Send(ctx, "t", m)) }); n > 1 {
+		t.Errorf("a batch costs %v allocations, want 1", n)
+	}
+}
