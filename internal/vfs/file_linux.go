@@ -114,29 +114,60 @@ func (f *machineFile) Allocate(size int64) error {
 // file uses any part of it, so truncating a file would not free the rest of a larger one.
 const extentBytesMax = 1 << 20
 
-// allocateBlocks allocates the first size bytes of a file.
+// statBlockBytes is the unit of Stat_t.Blocks.
+const statBlockBytes = 512
+
+// allocateBlocks allocates what a file lacks of its first size bytes. It leaves out the range that has its blocks,
+// because XFS wants free space for the whole range of a call, even if all of it is allocated.
 func allocateBlocks(fd int, size int64) error {
-	for pos, end := int64(0), firstExtentEnd(fd, size); pos < size; pos, end = end, min(end+extentBytesMax, size) {
-		err := FeatureFallocate.call(unix.EOPNOTSUPP, func() error { return unix.Fallocate(fd, 0, pos, end-pos) })
-		if err != nil {
+	var file unix.Stat_t
+	if err := retry(func() error { return unix.Fstat(fd, &file) }); err != nil {
+		return err
+	}
+	if file.Blocks*statBlockBytes < file.Size {
+		if err := fillHoles(fd, min(size, file.Size)); err != nil {
 			return err
 		}
+	}
+	if size-file.Size > extentBytesMax && isBtrfs(fd) {
+		return allocateInSteps(fd, file.Size, size)
+	}
+	return allocateRange(fd, file.Size, size)
+}
+
+// fillHoles allocates the first size bytes of a sparse file, such as a copy that has left out the zeros.
+func fillHoles(fd int, size int64) error {
+	err := allocateRange(fd, 0, size)
+	if IsFull(err) { // The holes alone may still fit.
+		return allocateInSteps(fd, 0, size)
+	}
+	return err
+}
+
+// allocateInSteps allocates the bytes [from, to), and ends each call at a multiple of extentBytesMax.
+func allocateInSteps(fd int, from, to int64) error {
+	for from < to {
+		end := min(from-from%extentBytesMax+extentBytesMax, to)
+		if err := allocateRange(fd, from, end); err != nil {
+			return err
+		}
+		from = end
 	}
 	return nil
 }
 
-// firstExtentEnd returns how many of size bytes the first call of fallocate should cover. If the file cannot be
-// examined, it returns size, and that call reports the error.
-func firstExtentEnd(fd int, size int64) int64 {
-	var file unix.Stat_t
-	if size <= extentBytesMax || unix.Fstat(fd, &file) != nil || size-file.Size <= extentBytesMax {
-		return size
+// allocateRange allocates the bytes [from, to), if there are any.
+func allocateRange(fd int, from, to int64) error {
+	if from >= to {
+		return nil
 	}
+	return FeatureFallocate.call(unix.EOPNOTSUPP, func() error { return unix.Fallocate(fd, 0, from, to-from) })
+}
+
+// isBtrfs reports whether a file is known to be on btrfs.
+func isBtrfs(fd int) bool {
 	var system unix.Statfs_t
-	if unix.Fstatfs(fd, &system) != nil || uint32(system.Type) != unix.BTRFS_SUPER_MAGIC {
-		return size
-	}
-	return file.Size - file.Size%extentBytesMax + extentBytesMax
+	return unix.Fstatfs(fd, &system) == nil && uint32(system.Type) == unix.BTRFS_SUPER_MAGIC
 }
 
 // zerosBytes is the size of one write of appendZeros.

@@ -126,6 +126,20 @@ func TestAllocateGivesBlocks(t *testing.T) {
 	}
 }
 
+func TestAllocate_FillsHoles(t *testing.T) {
+	for _, size := range []int64{1 << 19, 1 << 20, 2 << 20} {
+		name := filepath.Join(t.TempDir(), "f")
+		f := create(t, Machine(), name)
+		must(t, f.Truncate(1<<20))
+		must(t, f.Allocate(size))
+		var stat unix.Stat_t
+		must(t, unix.Stat(name, &stat))
+		if stat.Blocks*statBlockBytes < size {
+			t.Errorf("%d bytes of blocks for %d bytes", stat.Blocks*statBlockBytes, size)
+		}
+	}
+}
+
 func TestTouch(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "f")
 	f := create(t, Machine(), name)
