@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -144,6 +145,60 @@ func TestStoreLogs_Accepted(t *testing.T) {
 			b.checkAndContinue()
 		})
 	}
+}
+
+// entriesOfSizes returns entries from an index on, with so many bytes of data.
+func entriesOfSizes(index uint64, sizes ...int) (entries []*raft.Log) {
+	for i, size := range sizes {
+		e := entryAt(index+uint64(i), 1)
+		e.Data = bytes.Repeat([]byte{byte(i)}, size)
+		entries = append(entries, e)
+	}
+	return entries
+}
+
+func TestStoreLogs_LargerThanASegment(t *testing.T) {
+	for name, sizes := range map[string][]int{
+		"call":                slices.Repeat([]int{smallSegments / 10}, 64),
+		"entry":               {2 << 20},
+		"entry with its key":  {smallSegments - 1},
+		"entries among small": {1, 3 * smallSegments, 2 * smallSegments, 1, 1, smallSegments},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBed(t)
+			b.model = entriesOfSizes(7, sizes...)
+			succeed(b, b.store.StoreLogs(b.model))
+			if got := b.store.log.Config().SegmentBytes; got != smallSegments {
+				b.Errorf("later segments have %d bytes, want %d", got, smallSegments)
+			}
+			b.reopen()
+			b.checkAndContinue()
+			b.delete(8, 1000)
+			b.checkAndContinue()
+		})
+	}
+}
+
+func TestStoreLogs_FullDiskLeavesNoPart(t *testing.T) {
+	disk := vfs.NewMem()
+	store, err := Open("raft", log.Options{FS: disk, Config: log.Config{SegmentBytes: smallSegments}})
+	succeed(t, err)
+	defer func() { succeed(t, store.Close()) }()
+	b := &bed{T: t, store: store}
+	b.append(1, 3)
+	entries := entriesOfSizes(4, slices.Repeat([]int{smallSegments / 2}, 64)...)
+	for free := int64(0); free < 24*smallSegments; free += smallSegments / 2 {
+		disk.SetCapacity(disk.Used() + free)
+		if err := store.StoreLogs(entries); !errors.Is(err, log.ErrNoSpace) {
+			t.Fatalf("with %d free bytes the call returns %v", free, err)
+		}
+		b.check()
+	}
+	disk.SetCapacity(1 << 30)
+	succeed(t, store.log.Sync(t.Context()))
+	succeed(t, store.StoreLogs(entries))
+	b.model = append(b.model, entries...)
+	b.check()
 }
 
 func TestStoreLogs_Refused(t *testing.T) {
