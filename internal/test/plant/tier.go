@@ -24,6 +24,10 @@ const (
 	ReceiptMistaken Bug = "receipt of an unpublished restore point trusted"
 	// KeptExpires: a restore point that the store or release 0.6.0 has kept expires.
 	KeptExpires Bug = "kept restore point expires after an upgrade"
+	// OverdueHoldsAll: a restore point that stays beyond its retention holds all later segments.
+	OverdueHoldsAll Bug = "kept restore point holds later segments"
+	// OverdueHoldsNone: a restore point that stays beyond its retention loses its tiered segments.
+	OverdueHoldsNone Bug = "segments of a kept restore point deleted"
 	// ShortLogUnnoticed: a restore point without a token expires although a log ended before it.
 	ShortLogUnnoticed Bug = "restore point without a token expires after a disk snapshot"
 	// PacksAstray: a restore point names packs that went to a wrong bucket.
@@ -46,5 +50,5 @@ const (
 var Tiered = []Bug{
 	PointUnsynced, PointTrustsTier, PointWithoutAborts, PointPacksSwept, PointForgotten, RestoredProducersKept,
 	LaterAbortsOmitted, ReleasedUnrecorded, HoldIgnored, SnapshotUnnoticed, RepairUnnoticed, PacksAstray, BucketUnproved,
-	MissingUnlisted, ReceiptMistaken, KeptExpires, ShortLogUnnoticed,
+	MissingUnlisted, ReceiptMistaken, KeptExpires, OverdueHoldsAll, OverdueHoldsNone, ShortLogUnnoticed,
 }

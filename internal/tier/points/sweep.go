@@ -28,8 +28,9 @@ type sweeper struct {
 	noted     map[Name]bool   // the points whose packs are in uses
 	uses      map[string]span // by pack
 	// kept has the objects of the points that never expire, and whether each was reported. Every later point names them.
-	kept   map[string]bool
-	report func(storage.Event)
+	kept    map[string]bool
+	overdue []Name // the expired points that the last sweep has left
+	report  func(storage.Event)
 }
 
 // span has the sequences of the first and the last point that name a pack.
@@ -151,15 +152,20 @@ func (w *sweeper) sweep(ctx context.Context, s tier.Session, m *memory, names []
 		packs = nil
 	}
 	var doomed []Name
+	w.overdue = slices.DeleteFunc(w.overdue, func(n Name) bool { return !slices.Contains(names, n) })
+	old := w.overdue
 	if m.current || off && m.isWhole() { // otherwise the newest point may be damaged, and an older one is all that is left
-		doomed, err = withoutLastCopies(ctx, s, w.withoutKept(s, expired(names, w.ages, w.retention)))
+		old = expired(names, w.ages, w.retention)
+		doomed, err = withoutLastCopies(ctx, s, w.withoutKept(s, slices.Clone(old)))
 		if err != nil {
 			return err
 		}
 	}
-	if err := w.deleteUnheld(ctx, s, names, doomed, packs); err != nil {
+	deleted, err := w.deleteUnheld(ctx, s, names, doomed, packs)
+	if err != nil {
 		return err
 	}
+	w.overdue = slices.DeleteFunc(old, func(n Name) bool { return slices.Contains(deleted, n) })
 	w.last = now
 	return unread
 }
@@ -219,14 +225,14 @@ func (w *sweeper) unused(packs []string, names []Name, m *memory, now time.Time)
 
 // deleteUnheld deletes some of the listed points, and some packs, unless a restore holds them. It does so only if this
 // store still had its history after it chose them. No later leader names them: it starts from the newest point, and
-// uses new names for its packs.
-func (w *sweeper) deleteUnheld(ctx context.Context, s tier.Session, listed, points []Name, packs []string) error {
+// uses new names for its packs. It returns the points that it has deleted.
+func (w *sweeper) deleteUnheld(ctx context.Context, s tier.Session, listed, points []Name, packs []string) ([]Name, error) {
 	if len(points)+len(packs) == 0 {
-		return nil
+		return nil, nil
 	}
 	others, err := s.Others(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	lapsed := w.ages.Ago(holdAge)
 	for _, h := range others.Points {
@@ -241,13 +247,13 @@ func (w *sweeper) deleteUnheld(ctx context.Context, s tier.Session, listed, poin
 	}
 	for _, name := range packs {
 		if err := s.Bucket.Delete(ctx, tier.PacksPrefix(s.History)+name); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	for _, n := range points {
 		if err := s.Bucket.Delete(ctx, n.object()); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	return nil
+	return points, nil
 }

@@ -63,6 +63,7 @@ type Writer struct {
 
 	last     atomic.Pointer[Name]       // the newest point that it has checked or begun to publish
 	segments atomic.Pointer[segmentSet] // cache of Needs
+	overdue  atomic.Pointer[overdueSet] // as of the last sweep; never nil
 	writing  atomic.Bool
 	mu       sync.Mutex // leaf
 	stats    Stats      // guarded by mu
@@ -77,7 +78,9 @@ type Stats struct {
 
 // NewWriter returns a Writer. It makes no request.
 func NewWriter(o Options) *Writer {
-	return &Writer{o: o, texts: datadir.TopicTexts{}}
+	w := &Writer{o: o, texts: datadir.TopicTexts{}}
+	w.overdue.Store(&overdueSet{})
+	return w
 }
 
 // Stats returns the current statistics. It is safe for concurrent use.
@@ -123,7 +126,8 @@ func (w *Writer) Expire(ctx context.Context, s tier.Session) error {
 	if err != nil {
 		return err
 	}
-	return w.sweeper.sweep(ctx, s, w.memory, names, w.o.Now(), w.o.Off)
+	err = w.sweeper.sweep(ctx, s, w.memory, names, w.o.Now(), w.o.Off)
+	return cmp.Or(err, w.noteOverdue(ctx, s, w.sweeper.overdue))
 }
 
 // reached returns the newest point of a history that the Writer has checked or begun to publish, or zero.
