@@ -3,6 +3,7 @@ package log
 import (
 	"sync"
 
+	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/eventlog"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -73,7 +74,7 @@ func (l *Log) event(e Event) {
 	l.outbox.mu.Lock()
 	l.outbox.events = append(l.outbox.events, e)
 	l.outbox.mu.Unlock()
-	if l.maintainMu.TryLock() {
+	if l.maintainMu.LockOrHandOver() {
 		l.maintainMu.Unlock()
 	}
 }
@@ -82,12 +83,12 @@ func (l *Log) event(e Event) {
 // added to the outbox before checking whether the lock is held, and the outbox is emptied
 // after unlocking, so that no event remains there.
 type maintainLock struct {
-	sync.Mutex
+	wait.Handover
 	unlocked func() // set before the first use
 }
 
 func (m *maintainLock) Unlock() {
-	m.Mutex.Unlock()
+	m.Handover.Unlock()
 	m.unlocked()
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"runtime"
-	"sync"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
@@ -17,7 +16,7 @@ import (
 // flushLock is held for every sync of a log's segments and of their names. Only one sync of a file may run at a
 // time, because only one of two would get an error.
 type flushLock struct {
-	sync.Mutex
+	wait.Handover
 	released wait.Signal
 
 	// flushDetached flushes with the lock held, and unlocks it. It is a field, which Load sets, so that starting
@@ -28,7 +27,7 @@ type flushLock struct {
 
 // Unlock unlocks the mutex, and wakes the waiters that could not lock it.
 func (f *flushLock) Unlock() {
-	f.Mutex.Unlock()
+	f.Handover.Unlock()
 	f.released.Notify()
 }
 
@@ -37,7 +36,7 @@ func (f *flushLock) Unlock() {
 // If ctx can end and the disk was not fast lately, the flush runs on a goroutine of its own, so that the waiter
 // can leave. tryFlush then sets *detached, and a later call with the same variable returns the result.
 func (l *Log) tryFlush(ctx context.Context, detached *bool) error {
-	if !l.flushMu.TryLock() {
+	if !l.flushMu.LockOrHandOver() {
 		return wait.ErrBlocked
 	}
 	if *detached {

@@ -33,7 +33,7 @@ func (l *Log) mayRollLocked() error {
 		if !flushes {
 			l.flushMu.Unlock()
 		}
-		l.maintainMu.Mutex.Unlock() // emits no events, because appendMu is held
+		l.maintainMu.Handover.Unlock() // emits no events, because appendMu is held
 		if flushes {
 			return nil
 		}

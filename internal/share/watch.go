@@ -1,6 +1,9 @@
 package share
 
-import "github.com/oncelog/oncelog/log"
+import (
+	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/log"
+)
 
 // Watch signals that a partition may have records to acquire, or an error. The zero value is ready to use, and
 // a watch can be started again. It must not be copied or moved between Start and Stop.
@@ -94,12 +97,7 @@ func (w *Watch) Stop() {
 	}
 }
 
-func send(changed chan int) {
-	select {
-	case changed <- 0:
-	default:
-	}
-}
+func send(changed chan int) { wait.Offer(changed, 0) }
 
 // watchList has the watches of a partition that have not been signaled.
 type watchList struct{ first *Watch }

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/internal/memory"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/share"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -155,10 +156,7 @@ func (s *Session) endTurnLocked() {
 		return
 	}
 	s.turn.over.Store(true)
-	select {
-	case s.turn.Wake <- 0:
-	default:
-	}
+	wait.Offer(s.turn.Wake, 0)
 	s.turn = nil
 }
 

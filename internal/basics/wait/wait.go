@@ -11,6 +11,7 @@ package wait
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 )
 
@@ -79,9 +80,21 @@ func Until(ctx context.Context, attempt func() error, signals ...*Signal) error 
 }
 
 // Notify puts a token into a channel, unless the channel is full.
-func Notify(ready chan<- struct{}) {
+func Notify(ready chan<- struct{}) { Offer(ready, struct{}{}) }
+
+// barrier is never written, so loading it causes no traffic between processors.
+var barrier atomic.Int32
+
+// Offer puts a value into a channel, unless the channel is full. The goroutine that empties a full channel then
+// sees the caller's earlier atomic writes.
+//
+// A select alone does not ensure that, because the runtime finds a channel full with a plain load. On arm64 that load
+// can overtake an atomic store, and see a token whose receiver has already checked the old state. An atomic load
+// between the two keeps their order.
+func Offer[T any](c chan<- T, value T) {
+	barrier.Load()
 	select {
-	case ready <- struct{}{}:
+	case c <- value:
 	default:
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 
+	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -16,12 +17,7 @@ type trash struct {
 // bell wakes one goroutine.
 type bell chan struct{}
 
-func (b bell) ring() {
-	select {
-	case b <- struct{}{}:
-	default:
-	}
-}
+func (b bell) ring() { wait.Notify(b) }
 
 // TidyDue returns a channel that has a token when Tidy should be called.
 func (l *Log) TidyDue() <-chan struct{} { return l.trash.due }

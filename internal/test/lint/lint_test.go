@@ -62,6 +62,7 @@ var rules = map[string]func(s *source) []string{
 	"gofmt":             checkFormat,
 	"portable paths":    checkPaths,
 	"hand-over":         checkHandOver,
+	"attempts":          checkAttempts,
 	"words":             checkWords,
 }
 

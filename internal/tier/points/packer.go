@@ -9,6 +9,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/log/bucket"
 )
 
@@ -136,10 +137,7 @@ func (k *packer) upload(name string, pack []byte) {
 		if int64(cap(pack)) > k.size { // It has grown for a large batch, which is rare.
 			return
 		}
-		select {
-		case k.spare <- pack:
-		default:
-		}
+		wait.Offer(k.spare, pack)
 	}
 	if k.slots == nil {
 		put()

@@ -46,7 +46,9 @@ type flights struct {
 	// unproven is set while the last run that was written does not prove all runs before it, or has
 	// references. The journal's goroutine reads it without the lock.
 	unproven atomic.Bool
-	// landable is set by a flight that has ended, without the lock. The next release lands it.
+	// landable is set by a flight that has ended, without the lock. The next release lands it. It changes only by
+	// Swap, so that the flusher that clears it is ordered after every flight that has set it. After a Store, the
+	// flusher could miss a token in ended, because the length of a channel is read without synchronization.
 	landable atomic.Bool
 	// proofDue lets the flusher write a run even if it has no entry for it.
 	proofDue bool
@@ -103,8 +105,8 @@ func (j *Journal) nextFlight() *flight {
 		f.fly = func() {
 			defer j.workers.Done()
 			j.finish(f)
-			j.flights.landable.Store(true)
-			if j.flushMu.TryLock() {
+			j.flights.landable.Swap(true)
+			if j.flushMu.LockOrHandOver() {
 				j.release()
 			}
 		}
@@ -253,7 +255,7 @@ func (j *Journal) land(wait bool) bool {
 // landEnded lands the flights that have ended since its last call, as far as their order allows.
 func (j *Journal) landEnded() {
 	if j.flights.landable.Load() {
-		j.flights.landable.Store(false)
+		j.flights.landable.Swap(false)
 		for j.land(false) {
 		}
 	}
@@ -302,7 +304,7 @@ func (j *Journal) rewind(first *flight) {
 // references. Without a later run that proves them, recovery would take damage in the last of them for a
 // torn write.
 func (j *Journal) prove() {
-	if !j.flushMu.TryLock() {
+	if !j.flushMu.LockOrHandOver() {
 		j.startDelay()
 		return
 	}

@@ -32,7 +32,7 @@ func (j *Journal) Waiting(n int) {
 // returns false if there is a flusher, nothing is queued, too many runs are in flight, there is no room,
 // or the journal has failed.
 func (j *Journal) TryFlush() bool {
-	if !j.flushMu.TryLock() {
+	if !j.flushMu.LockOrHandOver() {
 		return false
 	}
 	defer j.release()
@@ -51,7 +51,7 @@ func (j *Journal) StartFlush(ctx context.Context) bool {
 	if ctx.Done() == nil || j.o.Manual || j.pace.IsFast() {
 		return j.TryFlush()
 	}
-	if j.flushMu.TryLock() {
+	if j.flushMu.LockOrHandOver() {
 		go j.flushHeld()
 	}
 	return false
@@ -146,7 +146,7 @@ func (j *Journal) flushEarly() {
 // release lands the flights that have ended, unlocks flushMu, and wakes the waiters of all that has become durable.
 // A flight that ends meanwhile cannot lock flushMu, so release looks once more after unlocking.
 func (j *Journal) release() {
-	for again := true; again; again = j.flights.landable.Load() && j.flushMu.TryLock() {
+	for again := true; again; again = j.flights.landable.Load() && j.flushMu.LockOrHandOver() {
 		j.landEnded()
 		if a := int32(j.admission()); j.admitted.Load() != a {
 			j.admitted.Store(a)

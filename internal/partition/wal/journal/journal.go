@@ -31,7 +31,8 @@ import (
 // begun is below wanted at (4), unless the entry is in flight, and the holder leaves a token for the goroutine. That takes
 // the token and tries to lock flushMu; if it fails there is another holder, for which the
 // same argument holds. A waiter skips (3) if admitted says that its run could not start. Runs are in flight
-// then, and the release that lands them changes admitted before its (4).
+// then, and the release that lands them changes admitted before its (4). The order of (1), (3) and (4) holds on
+// every processor because flushMu is a wait.Handover.
 //
 // Flights. The flusher can leave a run to a flight after giving it its sequence and its place. The flight copies,
 // hashes, writes and syncs the run without flushMu. The flusher does so with small runs while flushes are slow (package
@@ -74,7 +75,7 @@ type Journal struct {
 	lacksRoom  atomic.Bool  // see LacksRoom; likewise
 	admitted   atomic.Int32 // the admission at the last release; likewise
 
-	flushMu  sync.Mutex // being the flusher; guards all below. Only release unlocks it
+	flushMu  wait.Handover // being the flusher; guards all below. Only release unlocks it
 	closed   bool
 	header   header // as it is durable, in both copies
 	writer   *runWriter
