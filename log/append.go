@@ -295,7 +295,7 @@ func (l *Log) appendLocked(a *Appended, r *request, d *batch.Draft) error {
 // For the latter it sets *a and r.safe.
 func (l *Log) answerUnstoredLocked(a *Appended, r *request, verdict producerstate.Verdict, err error) error {
 	if err == producerstate.ErrForgotten {
-		return lackRecall
+		return lackOriginal
 	}
 	if err == producerstate.ErrTooManyProducers {
 		l.rememberOverLimitLocked(r.header.Producer, r.header.BaseSequence, r.now)

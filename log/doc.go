@@ -103,7 +103,7 @@ package log
 //	maintainMu              one seal, checkpoint, retention, truncation, segment swap or close at a time
 //	swaps.mu                a segment swap, against the start of a backup
 //	flushMu                 syncs of the segments and of their names; unlocking it wakes all who wait to flush
-//	recallMu                one step of the search for the original of a retried batch
+//	searchMu                one step of the search for the original of a retried batch
 //	appendMu                the active segment, the producer table and publishing
 //	the locks of wal        the journal's flushMu, and then the writeMu of a buffer
 //	advanceSet.givingMu     giving back the space in advance of all logs

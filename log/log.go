@@ -61,7 +61,7 @@ type Log struct {
 
 	hasWrongIndexes atomic.Bool // see scheduleIndexes
 
-	recallMu sync.Mutex // held during one step of the search for retried batches; taken before appendMu
+	searchMu sync.Mutex // held during one step of the search for retried batches; taken before appendMu
 
 	resetMu sync.Mutex // held while Reset has no segment for readers; see awaitReset
 

@@ -7,7 +7,7 @@
 //
 // # Guarantees
 //
-//   - Check changes nothing. Only Apply and Recall add a batch, and callers call them after
+//   - Check changes nothing. Only Apply and Backfill add a batch, and callers call them after
 //     the batch is in the log. A failed append has no effect.
 //   - An entry with an ongoing transaction is never expired or evicted.
 //   - The cost of FirstUndecided, Check and Apply does not depend on the number of

@@ -20,7 +20,7 @@ var (
 	ErrDuplicateSequence = fmt.Errorf("producerstate: already stored, further back than is remembered: %w", ErrOutOfOrderSequence)
 
 	// ErrForgotten: the batch may be the retry of one from before the table's snapshot. The
-	// caller must give more of the log to Recall, and check again.
+	// caller must give more of the log to Backfill, and check again.
 	ErrForgotten = errors.New("producerstate: the batches before the snapshot are needed")
 
 	// ErrInvalidProducerEpoch: the producer, or the marker of its

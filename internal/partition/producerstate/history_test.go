@@ -205,7 +205,7 @@ func (h *history) reload() error {
 		h.model.touches++
 		h.model.producers[info.Producer.ID].touched = h.model.touches
 	}
-	loaded.RecalledFrom(0) // There is no log to search.
+	loaded.SearchedFrom(0) // There is no log to search.
 	h.table = loaded
 	h.model.reload(h.clock)
 	h.kinds["reload"]++

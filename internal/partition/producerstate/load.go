@@ -64,7 +64,7 @@ func (t *Table) load(i *Info, now int64) uint32 {
 			offsetDelta:  i.OffsetDelta,
 		}
 		e.past = partial.plus(i.OffsetDelta)
-		t.unrecalled = max(t.unrecalled, e.last.firstOffset())
+		t.unsearched = max(t.unsearched, e.last.firstOffset())
 	}
 	return handle
 }

@@ -128,7 +128,7 @@ func (c *replay) restart() {
 		if p.table, err = LoadSnapshot(Options{}, p.table.AppendSnapshot(nil), c.clock, 0); err != nil {
 			c.t.Fatal(err)
 		}
-		p.table.RecalledFrom(0) // Kafka does not search its log.
+		p.table.SearchedFrom(0) // Kafka does not search its log.
 	}
 }
 

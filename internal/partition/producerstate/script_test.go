@@ -79,7 +79,7 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 		if s.table, err = LoadSnapshot(Options{}, b, s.clock, 0); err != nil {
 			t.Fatal(err)
 		}
-		s.table.RecalledFrom(0) // There is no log to search.
+		s.table.SearchedFrom(0) // There is no log to search.
 		return fmt.Sprintf("%d bytes\n", len(b))
 	case "producers":
 		return s.producers()

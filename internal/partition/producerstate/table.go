@@ -38,7 +38,7 @@ type Table struct {
 	limit        *Limit    // of the store; nil: none
 	producersMax int
 	evicted      uint64
-	unrecalled   int64 // see Unrecalled
+	unsearched   int64 // see Unsearched
 }
 
 // New returns an empty table.

@@ -7,7 +7,7 @@ import "github.com/oncelog/oncelog/batch"
 //
 // A snapshot has only the last batch of each producer, while a client may retry five. Check therefore returns
 // ErrForgotten for a batch that lies before all that such an entry knows. The caller then reads the log backwards from
-// Unrecalled on, passes its batches to Recall, and checks again. One pass serves all producers of the table, so no
+// Unsearched on, passes its batches to Backfill, and checks again. One pass serves all producers of the table, so no
 // number of retries makes the caller read a batch twice.
 //
 // Sequences alone cannot replace the search. A partition accepts any first sequence of a producer that it does not
@@ -47,9 +47,9 @@ func (e *entry) storedBefore(h *batch.Header) bool {
 	return isBehind && n < e.past.stored()
 }
 
-// isForgotten reports whether only the log can tell if a batch was stored.
+// isForgotten reports whether the log must be searched for the original of a batch.
 func (t *Table) isForgotten(e *entry, h *batch.Header) bool {
-	if e.past&partial == 0 || t.unrecalled == 0 {
+	if e.past&partial == 0 || t.unsearched == 0 {
 		return false
 	}
 	n, isBehind := e.behind(h)
@@ -66,15 +66,15 @@ func (t *Table) reach(e *entry) int64 {
 	return max(e.past.stored(), int64(batch.SubSequence(e.last.lastSequence, oldest.firstSequence()))+1)
 }
 
-// Unrecalled returns the offset below which the log may have batches that the table lacks, or 0.
-func (t *Table) Unrecalled() int64 { return t.unrecalled }
+// Unsearched returns the offset below which the log may have batches that the table lacks, or 0.
+func (t *Table) Unsearched() int64 { return t.unsearched }
 
-// RecalledFrom records that Recall has got all batches that the log still has from an offset on.
-func (t *Table) RecalledFrom(offset int64) { t.unrecalled = min(t.unrecalled, offset) }
+// SearchedFrom records that Backfill has got all batches that the log still has from an offset on.
+func (t *Table) SearchedFrom(offset int64) { t.unsearched = min(t.unsearched, offset) }
 
-// Recall adds a batch from before the table's snapshot to what the table knows of its producer. The caller passes the
-// data batches below Unrecalled, the newest first. Recall changes nothing that a snapshot stores.
-func (t *Table) Recall(h *batch.Header) {
+// Backfill adds a batch from before the table's snapshot to what the table knows of its producer. The caller passes the
+// data batches below Unsearched, the newest first. Backfill changes nothing that a snapshot stores.
+func (t *Table) Backfill(h *batch.Header) {
 	e := t.lookup(h.Producer.ID)
 	if e.past&partial == 0 {
 		return

@@ -12,30 +12,30 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 )
 
-// lackRecall is the lack of a retry whose original the producer table does not know, because the table was loaded from
+// lackOriginal is the lack of a retry whose original the producer table does not know, because the table was loaded from
 // a snapshot. Each request reads one more step of the local segments, backwards, and gives its batches to the table.
 // The table keeps the position, so all retries together pass over the log at most once.
-var lackRecall = &lack{
+var lackOriginal = &lack{
 	what:    "its producer's batches from before the last snapshot",
-	request: func(ctx context.Context, l *Log, _ demand) error { return l.recallStep(ctx) },
+	request: func(ctx context.Context, l *Log, _ demand) error { return l.searchStep(ctx) },
 }
 
 const (
-	// recallStepBytes is about how much of the log one step covers, and recallReadBytes how much it reads at once.
-	recallStepBytes = 1 << 20
-	recallReadBytes = 256 << 10
-	// recallPiece is the number of batches that the table gets while appends wait.
-	recallPiece = 256
+	// searchStepBytes is about how much of the log one step covers, and searchReadBytes how much it reads at once.
+	searchStepBytes = 1 << 20
+	searchReadBytes = 256 << 10
+	// searchPiece is the number of batches that the table gets while appends wait.
+	searchPiece = 256
 )
 
-// recallStep moves the search one step towards the log start. It reads without the append lock.
-func (l *Log) recallStep(ctx context.Context) error {
-	table, end := l.unrecalled()
-	if err := wait.Lock(ctx, &l.recallMu); err != nil {
+// searchStep moves the search one step towards the log start. It reads without the append lock.
+func (l *Log) searchStep(ctx context.Context) error {
+	table, end := l.unsearched()
+	if err := wait.Lock(ctx, &l.searchMu); err != nil {
 		return err
 	}
-	defer l.recallMu.Unlock()
-	if current, at := l.unrecalled(); current != table || at != end {
+	defer l.searchMu.Unlock()
+	if current, at := l.unsearched(); current != table || at != end {
 		return nil // Another retry has taken the step, which may be enough for this one too.
 	}
 	headers, from, err := l.headersBefore(end)
@@ -44,24 +44,24 @@ func (l *Log) recallStep(ctx context.Context) error {
 	}
 	// If the log was truncated meanwhile, it has another table, and no append sees this one again.
 	slices.Reverse(headers)
-	for piece := range slices.Chunk(headers, recallPiece) {
+	for piece := range slices.Chunk(headers, searchPiece) {
 		l.appendMu.Lock()
 		for i := range piece {
-			table.Recall(&piece[i])
+			table.Backfill(&piece[i])
 		}
 		l.appendMu.Unlock()
 	}
 	l.appendMu.Lock()
-	table.RecalledFrom(from)
+	table.SearchedFrom(from)
 	l.appendMu.Unlock()
 	return nil
 }
 
-// unrecalled returns the producer table, and the offset that its search has reached.
-func (l *Log) unrecalled() (*producerstate.Table, int64) {
+// unsearched returns the producer table, and the offset that its search has reached.
+func (l *Log) unsearched() (*producerstate.Table, int64) {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	return l.table, l.table.Unrecalled()
+	return l.table, l.table.Unsearched()
 }
 
 // headersBefore returns the headers of the producers' data batches in the step [from, end), in the order of the log.
@@ -72,7 +72,7 @@ func (l *Log) headersBefore(end int64) (headers []batch.Header, from int64, err 
 		return nil, 0, err
 	}
 	for at := from; at < end; {
-		f, err := l.Read(at, ReadOptions{Replica: true, BytesMax: recallReadBytes})
+		f, err := l.Read(at, ReadOptions{Replica: true, BytesMax: searchReadBytes})
 		next := at
 		if err == nil {
 			for b := range f.Batches() {
@@ -113,7 +113,7 @@ func (l *Log) stepBefore(end int64) (from int64, err error) {
 		if err != nil {
 			return err
 		}
-		pos := h.Offsets.Lookup(end-1).Pos - recallStepBytes
+		pos := h.Offsets.Lookup(end-1).Pos - searchStepBytes
 		from += int64(sort.Search(int(end-1-s.Base), func(n int) bool { return h.Offsets.Lookup(s.Base+int64(n)).Pos >= pos }))
 		return h.Release()
 	})

@@ -168,7 +168,7 @@ func TestRetry_AllSearchesReadTheLogOnce(t *testing.T) {
 	wantRead("batches that the table can decide", 0)
 
 	b.wantOriginal(idempotent(retrier, 2, 2), recent[2])
-	wantRead("a recent retry", 2*recallStepBytes)
+	wantRead("a recent retry", 2*searchStepBytes)
 
 	for _, most := range []int64{logBytes * 3 / 2, 0} {
 		var group sync.WaitGroup
