@@ -20,7 +20,7 @@ const kafkaDir = "../testdata/kafka-4.1.2"
 func kafkaPartitions(t testing.TB) [][2]string {
 	t.Helper()
 	var all [][2]string
-	err := filepath.WalkDir(kafkaDir, func(path string, d fs.DirEntry, err error) error {
+	err := kafkadir.WalkDir(kafkaDir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.Name() != "records.jsonl" {
 			return err
 		}

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/oncelog/oncelog/internal/test/kafkadir"
 )
 
 const kafkaDir = "../testdata/kafka-4.1.2"
@@ -45,7 +47,7 @@ func kafkaFiles(t *testing.T, kind string) []kafkaFile {
 			return err
 		}
 		partition, file := filepath.Split(rest)
-		f.dump, err = os.ReadFile(filepath.Join(scenario, "truth", partition, "dump", file+".txt"))
+		f.dump, err = kafkadir.ReadFile(filepath.Join(scenario, "truth", partition, "dump", file+".txt"))
 		if err != nil && !os.IsNotExist(err) {
 			return err
 		}

@@ -67,7 +67,7 @@ func must[T any](v T, err error) T {
 // the brokers' responses to DescribeTransactions.
 func TestFixtures(t *testing.T) {
 	described, states := 0, map[State]int{}
-	err := filepath.WalkDir(fixtures, func(path string, d fs.DirEntry, err error) error {
+	err := kafkadir.WalkDir(fixtures, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.Name() != "transactions.jsonl" {
 			return err
 		}
@@ -146,7 +146,7 @@ func TestFixturesResumed(t *testing.T) {
 		b.wantTruth(scenario, want, got)
 	}
 	checked := 0
-	for _, path := range must(filepath.Glob(filepath.Join(scenario, "recovered", "truth", "*", "partition.json"))) {
+	for _, path := range must(kafkadir.Glob(filepath.Join(scenario, "recovered", "truth", "*", "partition.json"))) {
 		for _, want := range kafkadir.Lines[partition](t, path) {
 			l := b.logs[topic.Partition{Topic: want.Topic, Index: want.Partition}]
 			for _, p := range want.Producers {

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"reflect"
 	"regexp"
@@ -53,7 +52,7 @@ func (c *consumerTruth) of(t testing.TB, isolation string, from int64) []clitest
 func consumerTruths(t testing.TB, scenario string) (all []*consumerTruth) {
 	t.Helper()
 	truth := filepath.Join(clitest.KafkaDir, scenario, "truth")
-	entries, err := os.ReadDir(truth)
+	entries, err := kafkadir.ReadDir(truth)
 	if err != nil {
 		t.Fatal(err)
 	}

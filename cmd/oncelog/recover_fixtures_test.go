@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/catalog"
+	"github.com/oncelog/oncelog/internal/test/kafkadir"
 )
 
 // crashes are directories as a crash left them, with the results of Kafka's own recovery of the
@@ -82,7 +83,7 @@ func sameRecovered(t *testing.T, dir, recovered string, p clitest.Object) (compa
 		t.Fatal(err)
 	}
 	truth := filepath.Join(clitest.KafkaDir, recovered, "truth", name)
-	records, err := os.ReadFile(filepath.Join(truth, "records.jsonl"))
+	records, err := kafkadir.ReadFile(filepath.Join(truth, "records.jsonl"))
 	if tp.Internal() || os.IsNotExist(err) {
 		return 0
 	}

@@ -12,13 +12,14 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
+	"github.com/oncelog/oncelog/internal/test/kafkadir"
 )
 
 // TestDump_RecordsSameAsKafka compares the dump of a partition with what the Java consumer
 // received: keys, values, headers, times, and whether a read_committed consumer received it.
 func TestDump_RecordsSameAsKafka(t *testing.T) {
 	compared, uncommitted := 0, 0
-	err := filepath.WalkDir(clitest.KafkaDir, func(path string, e fs.DirEntry, err error) error {
+	err := kafkadir.WalkDir(clitest.KafkaDir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.Name() != "records.jsonl" {
 			return err
 		}
@@ -30,7 +31,7 @@ func TestDump_RecordsSameAsKafka(t *testing.T) {
 		if _, err := os.Stat(data); err != nil {
 			return nil
 		}
-		truth, err := os.ReadFile(path)
+		truth, err := kafkadir.ReadFile(path)
 		if err != nil {
 			return err
 		}

@@ -20,7 +20,7 @@ import (
 func stateTruths(t testing.TB, file string) (scenarios []string) {
 	t.Helper()
 	for _, pattern := range []string{"*", "*/*"} {
-		found, err := filepath.Glob(filepath.Join(clitest.KafkaDir, pattern, "truth", file))
+		found, err := kafkadir.Glob(filepath.Join(clitest.KafkaDir, pattern, "truth", file))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -63,7 +63,7 @@ func lookOnly(t testing.TB, scenario string, args ...string) (kinds map[string][
 // and producer id.
 func openIn(t testing.TB, scenario string) map[string]map[string]int64 {
 	t.Helper()
-	found, err := filepath.Glob(filepath.Join(clitest.KafkaDir, scenario, "truth", "*", "partition.json"))
+	found, err := kafkadir.Glob(filepath.Join(clitest.KafkaDir, scenario, "truth", "*", "partition.json"))
 	if err != nil || len(found) == 0 {
 		t.Fatalf("%s: %v, %v", scenario, found, err)
 	}
@@ -353,7 +353,7 @@ func sameOffsets(t *testing.T, scenario string, want *offsetTruth, ours []clites
 // sameLag compares the lag with the records that a consumer received.
 func sameLag(t *testing.T, scenario, at string, o clitest.Object, isolation string) bool {
 	t.Helper()
-	if _, err := os.Stat(filepath.Join(clitest.KafkaDir, scenario, "truth", at)); err != nil {
+	if _, err := kafkadir.Stat(filepath.Join(clitest.KafkaDir, scenario, "truth", at)); err != nil {
 		if o.Text("log_end") != "null" || o.Text("lag") != "null" {
 			t.Errorf("%s: %v, but there is no such partition", scenario, o)
 		}

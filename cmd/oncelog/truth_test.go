@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/test/kafkadir"
 )
 
 // dumpJSON runs dump in this process and returns its lines by kind.
@@ -46,11 +47,11 @@ type truthFile struct {
 func truthFiles(t testing.TB, suffix string) []truthFile {
 	t.Helper()
 	var all []truthFile
-	err := filepath.WalkDir(clitest.KafkaDir, func(path string, e fs.DirEntry, err error) error {
+	err := kafkadir.WalkDir(clitest.KafkaDir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() || !strings.HasSuffix(path, suffix+".txt") || filepath.Base(filepath.Dir(path)) != "dump" {
 			return err
 		}
-		text, err := os.ReadFile(path)
+		text, err := kafkadir.ReadFile(path)
 		if err != nil {
 			return err
 		}

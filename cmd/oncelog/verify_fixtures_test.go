@@ -61,12 +61,12 @@ func truthOf(t testing.TB, directory, partition string) partitionTruth {
 	t.Helper()
 	dir := filepath.Join(clitest.KafkaDir, filepath.Dir(directory), "truth", partition)
 	p := partitionTruth{logStart: -1, logEnd: -1, open: -1}
-	dumps, err := filepath.Glob(filepath.Join(dir, "dump", "*.log.txt"))
+	dumps, err := kafkadir.Glob(filepath.Join(dir, "dump", "*.log.txt"))
 	if err != nil || len(dumps) == 0 {
 		t.Fatalf("%s: dumps %q, %v", dir, dumps, err)
 	}
 	for _, path := range dumps {
-		b, err := os.ReadFile(path)
+		b, err := kafkadir.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -80,7 +80,7 @@ func truthOf(t testing.TB, directory, partition string) partitionTruth {
 		}
 	}
 	about := filepath.Join(dir, "partition.json")
-	if _, err := os.Stat(about); os.IsNotExist(err) {
+	if _, err := kafkadir.Stat(about); os.IsNotExist(err) {
 		return p // Kafka was not asked before the crash
 	}
 	truth := kafkadir.Read[kafkadir.Partition](t, about)

@@ -3,10 +3,11 @@ package checkpoint
 import (
 	"encoding/json"
 	"errors"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/oncelog/oncelog/internal/test/kafkadir"
 )
 
 // TestPartitionMetadataOfKafka: the topic id in the file is the one that Kafka returns to
@@ -23,7 +24,7 @@ func TestPartitionMetadataOfKafka(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", path, got, content)
 		}
 		truth := filepath.Join(strings.Replace(filepath.Dir(path), "/data/", "/truth/", 1), "partition.json")
-		b, err := os.ReadFile(truth)
+		b, err := kafkadir.ReadFile(truth)
 		if err != nil {
 			continue
 		}

@@ -226,7 +226,7 @@ func TestReadSnapshotEqualsDump(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%s: %v", path, err)
 			}
-			dump, err := os.ReadFile(filepath.Join(k.truth, "dump", filepath.Base(path)+".txt"))
+			dump, err := kafkadir.ReadFile(filepath.Join(k.truth, "dump", filepath.Base(path)+".txt"))
 			if os.IsNotExist(err) {
 				continue
 			} else if err != nil {

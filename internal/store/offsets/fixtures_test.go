@@ -53,7 +53,7 @@ func openDirectory(t testing.TB, dir string) (*bed, []topic.Partition) {
 // OffsetFetch and ListGroups.
 func TestFixtures(t *testing.T) {
 	answers, stable, unstable, groups := 0, 0, 0, 0
-	paths := must(filepath.Glob(fixtures + "/*/truth/group_offsets.jsonl"))
+	paths := must(kafkadir.Glob(fixtures + "/*/truth/group_offsets.jsonl"))
 	paths = append(paths, fixtures+"/unclean/recovered/truth/group_offsets.jsonl")
 	for _, path := range paths {
 		dir := filepath.Dir(filepath.Dir(path))
@@ -92,7 +92,7 @@ func TestFixtures(t *testing.T) {
 }
 
 func exists(path string) bool {
-	_, err := os.Stat(path)
+	_, err := kafkadir.Stat(path)
 	return err == nil
 }
 

@@ -1,20 +1,23 @@
 // Package kafkadir reads, for tests, what Kafka's own tools and clients said about a log directory:
 // the files in the folder truth beside it. testdata/kafka-4.1.2/README.md explains each field.
+//
+// The repository keeps each such folder as one archive, truth.txtar. The functions of this package
+// show the archive as the folder, so a test uses the same paths for packed and unpacked files.
+// Packages os and filepath do not find the packed files.
 package kafkadir
 
 import (
 	"bytes"
 	"encoding/json"
-	"os"
 	"testing"
 )
 
 // Lines decodes a file with one JSON object a line. Numbers without a type keep their digits.
 func Lines[T any](t testing.TB, path string) (all []T) {
 	t.Helper()
-	b, err := os.ReadFile(path)
+	b, err := ReadFile(path)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("%s: %v", path, err)
 	}
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.UseNumber()

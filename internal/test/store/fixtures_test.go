@@ -164,7 +164,7 @@ func (f *fixture) readOnly(t *testing.T, name string, o opening, open func(openi
 // compare compares every partition that has expected results.
 func (f *fixture) compare(t *testing.T, d *opened, with func(p *comparison, t *testing.T)) {
 	compared := map[topic.Partition]bool{}
-	entries, err := os.ReadDir(f.path("truth"))
+	entries, err := kafkadir.ReadDir(f.path("truth"))
 	if err != nil {
 		t.Fatal(err)
 	}

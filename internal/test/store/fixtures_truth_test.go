@@ -25,7 +25,7 @@ func isolation(t testing.TB, name string) log.Isolation {
 }
 
 func exists(path string) bool {
-	_, err := os.Stat(path)
+	_, err := kafkadir.Stat(path)
 	return err == nil
 }
 
@@ -33,7 +33,7 @@ func exists(path string) bool {
 // fields of each line by name, as text. A missing file has none.
 func dumpLines(t testing.TB, path string) (entries []map[string]string) {
 	t.Helper()
-	b, err := os.ReadFile(path)
+	b, err := kafkadir.ReadFile(path)
 	if os.IsNotExist(err) {
 		return nil
 	}
