@@ -14,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/oncelog/oncelog/bench/peers/internal/model"
 	"github.com/oncelog/oncelog/internal/test/port"
 )
 
@@ -32,7 +31,6 @@ type broker struct {
 	command     command
 	nodes       []*node
 	certificate *certificate     // nil: it starts without a listener for TLS
-	disk        *model.Disk      // nil without a model
 	turns       int              // rounds so far, which number its topics
 	produced    map[string]int64 // bytes in its best round of each work
 }
@@ -54,8 +52,7 @@ func (b *broker) place(dir string, nodes int) error {
 			return err
 		}
 		n := &node{id: id, dir: filepath.Join(dir, strconv.Itoa(id)),
-			address: ports[0].String(), peerListener: ports[1].String(), controllerAddress: ports[2].String(), tlsAddress: ports[3].String()}
-		n.peerAddress = n.peerListener
+			address: ports[0].String(), peerAddress: ports[1].String(), controllerAddress: ports[2].String(), tlsAddress: ports[3].String()}
 		b.nodes = append(b.nodes, n)
 	}
 	return os.MkdirAll(dir, 0o755)
@@ -69,7 +66,7 @@ func (b *broker) start(ctx context.Context) error {
 		}
 		process, err := b.command(ctx, b, n)
 		if err == nil {
-			err = n.start(process, b.disk)
+			err = n.start(process)
 		}
 		if err != nil {
 			return fmt.Errorf("start %s: %w", b.title, err)

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/bench"
-	"github.com/oncelog/oncelog/bench/peers/internal/model"
 	"github.com/oncelog/oncelog/bench/peers/internal/report"
 )
 
@@ -29,7 +28,7 @@ func TestRun(t *testing.T) {
 		t.Fatal(err)
 	}
 	figures := 47
-	if _, err := model.BytesWritten(s.dir); err == nil {
+	if _, err := bytesWritten(s.dir); err == nil {
 		figures++
 		if r := got.result(writtenWide, got.brokers[0]); r == nil || r.Samples[0] < 1 {
 			t.Errorf("every acknowledged byte must reach the disk: %+v", r)
@@ -67,7 +66,7 @@ func TestRun_Bare(t *testing.T) {
 			t.Errorf("%s with %s: %+v", what, b.title, r)
 		}
 	}
-	if _, err := model.BytesWritten(s.dir); err == nil {
+	if _, err := bytesWritten(s.dir); err == nil {
 		if r := got.result(writtenWide, flushing); r == nil || r.Samples[0] < 1 {
 			t.Errorf("every acknowledged byte must reach the disk: %+v", r)
 		}
@@ -77,10 +76,8 @@ func TestRun_Bare(t *testing.T) {
 	}
 }
 
-// runBare runs one short round of a workload on the last bare server of the lineup, and returns its first figure.
-func runBare(t *testing.T, s settings, name string) float64 {
-	t.Helper()
-	s.dir, s.program, s.length, s.progress = t.TempDir(), "unused", time.Millisecond, func(string) {}
+func TestRun_BareCluster(t *testing.T) {
+	s := settings{dir: t.TempDir(), program: "unused", cluster: true, length: time.Millisecond, progress: func(string) {}}
 	all, err := s.brokers(t.Context(), s.dir)
 	if err != nil {
 		t.Fatal(err)
@@ -94,25 +91,12 @@ func runBare(t *testing.T, s settings, name string) float64 {
 	if err := b.start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	figures, err := s.turn(t.Context(), b, &works[slices.Index(workNames(works), name)], true, "")
+	figures, err := s.turn(t.Context(), b, &works[slices.Index(workNames(works), "lean-1m")], true, "")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return figures[0].value
-}
-
-func TestBareRing_WaitsForTwoFlushes(t *testing.T) {
-	slow := hardware{flush: 50 * time.Millisecond}
-	if got, most := runBare(t, settings{model: slow}, "transactions-1"), 1/(2*slow.flush.Seconds()); got <= 0 || got > most {
-		t.Errorf("got %v transactions/s, want at most %v", got, most)
-	}
-}
-
-func TestBareCluster_WaitsForFollowers(t *testing.T) {
-	slow := hardware{roundTrip: 200 * time.Millisecond}
-	most := partitions * fullRecords * recordBytes / 1e6 / slow.roundTrip.Seconds() // The round has one request.
-	if got := runBare(t, settings{cluster: true, model: slow}, "lean-1m"); got <= 0 || got > most {
-		t.Errorf("got %v MB/s, want at most %v", got, most)
+	if got := figures[0].value; got <= 0 {
+		t.Errorf("got %v MB/s", got)
 	}
 }
 
@@ -125,11 +109,9 @@ func TestSelected_JavaOnlyIfNamed(t *testing.T) {
 	}
 }
 
-// TestRun_ClusterOnModel checks that a commit cannot be faster than the modelled hardware.
-func TestRun_ClusterOnModel(t *testing.T) {
-	slow := hardware{flush: 2 * time.Millisecond, roundTrip: 20 * time.Millisecond}
+func TestRun_Cluster(t *testing.T) {
 	s := settings{dir: t.TempDir(), source: "../../..", cluster: true, without: []string{"kafka"}, only: []string{"lean-plain", "latency"},
-		model: slow, rounds: 1, length: 50 * time.Millisecond, partitions: 3, rate: 100, progress: func(string) {}}
+		rounds: 1, length: 50 * time.Millisecond, partitions: 3, rate: 100, progress: func(string) {}}
 	got, err := run(t.Context(), &s)
 	if err != nil {
 		t.Fatal(err)
@@ -137,14 +119,8 @@ func TestRun_ClusterOnModel(t *testing.T) {
 	if r := got.result(producedPlain, got.brokers[0]); len(got.brokers[0].nodes) != 3 || r == nil || r.Samples[0] <= 0 {
 		t.Errorf("%d nodes: %+v", len(got.brokers[0].nodes), r)
 	}
-	least := slow.flush + slow.roundTrip
-	if r := got.result("end to end at 100/s, p50", got.brokers[0]); r == nil || r.Samples[0] < least.Seconds() {
-		t.Errorf("want a latency of at least %v: %+v", least, r)
-	}
-	var out strings.Builder
-	got.write(&out)
-	if !strings.HasPrefix(out.String(), "MODEL") || !strings.Contains(got.report().Machine.Model, "MODEL") {
-		t.Errorf("the results are not labelled as a model:\n%s", out.String())
+	if r := got.result("end to end at 100/s, p50", got.brokers[0]); r == nil || r.Samples[0] <= 0 {
+		t.Errorf("no latency was measured: %+v", r)
 	}
 }
 
@@ -215,8 +191,6 @@ func TestRun_Usage(t *testing.T) {
 		{rounds: 1, length: 1, partitions: 1, rate: 1, only: []string{"nothing"}},
 		{rounds: 1, length: 1, partitions: 1, rate: 1, without: []string{"os", "fsync"}, baseline: "old"},
 		{rounds: 1, length: 1, partitions: 1, rate: 1, without: []string{"redis"}},
-		{rounds: 1, length: 1, partitions: 1, rate: 1, model: hardware{roundTrip: 1}},
-		{rounds: 1, length: 1, partitions: 1, rate: 1, model: hardware{flush: -1}},
 	} {
 		if _, err := run(t.Context(), &s); err == nil {
 			t.Errorf("%+v is accepted", s)

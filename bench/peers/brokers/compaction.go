@@ -59,7 +59,7 @@ func (m *measurement) compaction(ctx context.Context) error {
 	if m.records < 100 {
 		return fmt.Errorf("-records %d: want 100 or more", m.records)
 	}
-	b := &broker{name: m.broker.name, title: m.broker.title, disk: m.broker.disk}
+	b := &broker{name: m.broker.name, title: m.broker.title}
 	data := "."
 	switch b.name {
 	case "tuned":

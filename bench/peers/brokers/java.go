@@ -49,7 +49,7 @@ func (m *measurement) javaDefaults(ctx context.Context) (err error) {
 	p := &javaProducer{topic: m.topic, observer: all[0]}
 	tool := m.java(ctx, "org.apache.kafka.tools.ProducerPerformance", "--topic", m.topic, "--payload-file", payloads,
 		"--num-records", "10000000", "--throughput", "-1", "--producer-props", "bootstrap.servers="+m.broker.nodes[0].address)
-	if err := p.start(tool, nil); err != nil {
+	if err := p.start(tool); err != nil {
 		return fmt.Errorf("start the Java producer: %w", err)
 	}
 	defer func() { err = errors.Join(err, p.end(syscall.SIGKILL)) }()

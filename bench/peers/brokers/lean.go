@@ -12,7 +12,6 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/bench"
-	"github.com/oncelog/oncelog/bench/peers/internal/model"
 	"github.com/oncelog/oncelog/internal/measure/loadgen"
 )
 
@@ -78,7 +77,7 @@ func (m *measurement) leanWide(ctx context.Context) error {
 	if err := m.prepareRound(0); err != nil {
 		return err
 	}
-	before, uncounted := model.BytesWritten(m.dir)
+	before, uncounted := bytesWritten(m.dir)
 	ends, took, err := m.leanProduce(ctx, records, wideConnections)
 	if err != nil {
 		return err
@@ -94,7 +93,7 @@ func (m *measurement) leanWide(ctx context.Context) error {
 	if err := m.prepareRound(0); err != nil { // It writes what the page cache still holds.
 		return err
 	}
-	after, err := model.BytesWritten(m.dir)
+	after, err := bytesWritten(m.dir)
 	m.add(writtenWide, float64(after-before)/size/float64(len(m.broker.nodes)), metricBytesPerByte)
 	return err
 }

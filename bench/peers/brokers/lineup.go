@@ -81,7 +81,7 @@ func (s *settings) checkLineup() error {
 	return nil
 }
 
-// brokers builds oncelog if necessary, and gives each broker its directories, ports and models.
+// brokers builds oncelog if necessary, and gives each broker its directories and ports.
 func (s *settings) brokers(ctx context.Context, dir string) ([]*broker, error) {
 	program := s.program
 	if program == "" {
@@ -95,17 +95,9 @@ func (s *settings) brokers(ctx context.Context, dir string) ([]*broker, error) {
 	if s.cluster {
 		nodes = 3
 	}
-	disk, err := s.model.disk(dir, nodes)
-	if err != nil {
-		return nil, err
-	}
 	all := s.lineup(program)
 	for _, b := range all {
-		b.disk = disk
 		if err := b.place(filepath.Join(dir, strings.ReplaceAll(b.title, " ", "-")), nodes); err != nil {
-			return nil, err
-		}
-		if err := s.model.separate(ctx, b.nodes); err != nil {
 			return nil, err
 		}
 	}

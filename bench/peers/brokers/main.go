@@ -22,7 +22,6 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/bench"
-	"github.com/oncelog/oncelog/bench/peers/internal/model"
 	"github.com/oncelog/oncelog/bench/peers/internal/report"
 )
 
@@ -34,7 +33,6 @@ const usage = `Compare "oncelog serve" with Apache Kafka and kfake, using the sa
   go run ./brokers -cluster                       # three nodes of each
   go run ./brokers -only lean -save brokers.json -html page.html -with peers.json
   go run ./brokers -baseline ./old-oncelog -without kafka,kfake -only lean
-  go run ./brokers -model-flush 1ms -model-bandwidth 250 -only lean-wide
 
 These brokers run, unless -without names them. "-without kafka" leaves out all
 three Kafkas, and then Java is not needed.
@@ -86,25 +84,6 @@ The workloads quota-rate and quota-latency run only if -only names them, and
 need brokers that enforce quotas. The same holds for queue-rate and
 queue-latency, which need share groups: set KAFKA_VERSION=4.4.0.
 
-The -model flags imitate a cloud disk or a network. They need Linux 5.19, and
-apply equally to every build of oncelog and to Kafka. The output labels such
-results as a model.
-
-  -model-flush 4ms       Each fsync, fdatasync, syncfs and msync of a broker
-                         takes this much longer.
-  -model-bandwidth 250   A flush also waits until a disk of this many MB/s would
-                         have written what the real disk has received.
-  -model-round-trip 2ms  With -cluster, replication passes through a proxy that
-                         adds this round trip.
-  -model-in-memory       The data is on an ext4 image in memory, which takes
-                         4 GiB, or 8 GiB with -cluster. Only this needs root.
-
-Flushes overlap, as they do on a cloud disk. The time of a real flush is added
-to that of the model, so the real disk must be several times as fast. If it is
-not, the results show the real disk, and you should add -model-in-memory. The
-model does not slow a broker that never flushes, and it has no IOPS limit, no
-burst credits and no packet loss.
-
 `
 
 // settings are the flags.
@@ -113,7 +92,6 @@ type settings struct {
 	source        string // module oncelog
 	program       string // oncelog; "": it is built
 	baseline      string // another build of oncelog to compare with; "": none
-	model         hardware
 	html, save    string // files to write too; "": none
 	format        string // of the standard output: text or json
 	with          string // results of other logs, for the page
@@ -138,10 +116,6 @@ func main() {
 	flag.StringVar(&s.with, "with", "", "show these results of other logs on the page too: a file of 'make bench-peers SAVE=file'")
 	flag.StringVar(&s.program, "program", "", "measure this oncelog, and build none")
 	flag.StringVar(&s.baseline, "baseline", "", "also measure this other build of oncelog, and compare with it")
-	flag.DurationVar(&s.model.flush, "model-flush", 0, "model a disk whose flushes take this much longer")
-	flag.Float64Var(&s.model.bandwidth, "model-bandwidth", 0, "model a disk that writes this many MB/s")
-	flag.BoolVar(&s.model.inMemory, "model-in-memory", false, "keep the data on ext4 in memory, so that only the model limits the disk; needs root")
-	flag.DurationVar(&s.model.roundTrip, "model-round-trip", 0, "with -cluster, model a network with this round trip between nodes")
 	only := flag.String("only", "", "work to measure, of "+strings.Join(workNames(works), ",")+"; with -cluster of "+strings.Join(workNames(clusterWorks), ",")+"; or how several of them begin")
 	without := flag.String("without", "", "brokers to leave out, of "+strings.Join(brokerNames, ","))
 	flag.BoolVar(&s.cluster, "cluster", false, "measure three nodes of each, with three replicas of which two must answer")
@@ -158,9 +132,6 @@ func main() {
 	}
 	flag.Parse()
 	s.only, s.without = report.Split(*only), report.Split(*without)
-	if s.model != (hardware{}) {
-		model.ReserveThreads()
-	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := s.measureAndShow(ctx); err != nil {
@@ -198,8 +169,6 @@ func run(ctx context.Context, s *settings) (t *table, err error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithCancel(ctx) // ends the links of the network model
-	defer cancel()
 	dir, err := os.MkdirTemp(s.dir, "oncelog-brokers-")
 	if err == nil {
 		dir, err = filepath.Abs(dir)
@@ -208,13 +177,9 @@ func run(ctx context.Context, s *settings) (t *table, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	unmount, err := s.model.mount(ctx, dir, s.cluster)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, unmount()) }()
 	inside := *s
-	inside.dir, s = dir, &inside // The rounds sync and count the writes of that file system.
+	inside.dir = dir // The files that the rounds write are removed with it.
+	s = &inside
 	all, err := s.brokers(ctx, dir)
 	if err != nil {
 		return nil, err
@@ -223,7 +188,7 @@ func run(ctx context.Context, s *settings) (t *table, err error) {
 	if err := certify(all, chosen, dir); err != nil {
 		return nil, err
 	}
-	t = &table{brokers: all, model: s.model.label(), Report: bench.Report{Started: time.Now(), Profile: "brokers"}}
+	t = &table{brokers: all, Report: bench.Report{Started: time.Now(), Profile: "brokers"}}
 	if t.Machine, err = machine(ctx, dir); err != nil {
 		return nil, err
 	}

@@ -12,8 +12,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sys/unix"
-
-	"github.com/oncelog/oncelog/bench/peers/internal/model"
 )
 
 // node is one process of a broker.
@@ -23,8 +21,7 @@ type node struct {
 	address    string // for clients
 	tlsAddress string // for clients with TLS, if the broker has a certificate
 
-	peerListener      string // where it listens for replication
-	peerAddress       string // where other nodes connect: the listener, or a link to it
+	peerAddress       string // where it listens for replication
 	controllerAddress string // of Kafka's controller
 
 	process *exec.Cmd // nil: it does not run
@@ -32,15 +29,11 @@ type node struct {
 	ended   chan error
 }
 
-func (n *node) start(process *exec.Cmd, disk *model.Disk) error {
+func (n *node) start(process *exec.Cmd) error {
 	n.output.Reset()
 	process.Stdout, process.Stderr = &n.output, &n.output
 	process.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C is for this program, which stops the others
-	start := (*exec.Cmd).Start
-	if disk != nil {
-		start = disk.Start
-	}
-	if err := start(process); err != nil {
+	if err := process.Start(); err != nil {
 		return err
 	}
 	n.process, n.ended = process, make(chan error, 1)

@@ -48,8 +48,8 @@ func serveOncelog(program, durability string) command {
 			return c, nil
 		}
 		nodes := b.nodeList(func(n *node) string { return fmt.Sprint(n.id, "=", n.peerAddress) })
-		c.Args = append(c.Args, "--node", strconv.Itoa(n.id), "--cluster", nodes, "--config", properties)
-		return c, os.WriteFile(properties, []byte("oncelog.cluster.listen="+n.peerListener+"\n"), 0o644)
+		c.Args = append(c.Args, "--node", strconv.Itoa(n.id), "--cluster", nodes)
+		return c, nil
 	}
 }
 
@@ -62,8 +62,8 @@ const kafkaOptions = "-XX:TieredStopAtLevel=4 -XX:-UseSerialGC -XX:+UseG1GC -XX:
 const kafkaProperties = `process.roles=broker,controller
 node.id=%[1]d
 controller.quorum.voters=%[2]s
-listeners=PLAINTEXT://%[3]s,CONTROLLER://%[4]s,REPLICATION://%[8]s%[10]s
-advertised.listeners=PLAINTEXT://%[3]s,REPLICATION://%[9]s%[10]s
+listeners=PLAINTEXT://%[3]s,CONTROLLER://%[4]s,REPLICATION://%[8]s%[9]s
+advertised.listeners=PLAINTEXT://%[3]s,REPLICATION://%[8]s%[9]s
 inter.broker.listener.name=REPLICATION
 controller.listener.names=CONTROLLER
 listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,REPLICATION:PLAINTEXT,SSL:SSL
@@ -97,7 +97,7 @@ func (s *settings) serveKafka(more string) command {
 		}
 		voters := b.nodeList(func(n *node) string { return fmt.Sprint(n.id, "@", n.controllerAddress) })
 		text := fmt.Sprintf(kafkaProperties, n.id, voters, n.address, n.controllerAddress, n.dir,
-			len(b.nodes), len(b.nodes)/2+1, n.peerListener, n.peerAddress, tlsListener) + tlsProperties + more
+			len(b.nodes), len(b.nodes)/2+1, n.peerAddress, tlsListener) + tlsProperties + more
 		properties := filepath.Join(n.dir, "server.properties")
 		_, absent := os.Stat(properties)
 		if err := errors.Join(os.MkdirAll(n.dir, 0o755), os.WriteFile(properties, []byte(text), 0o644)); err != nil {
@@ -132,7 +132,7 @@ var servers = map[string]func(bare.Options) error{
 // serveSelf starts one of the servers on the first node, and its followers on the others.
 func serveSelf(argument string) command {
 	return func(_ context.Context, b *broker, n *node) (*exec.Cmd, error) {
-		o := bare.Options{Address: n.address, Dir: n.dir, TLSAddress: n.tlsAddress, PeerAddress: n.peerListener}
+		o := bare.Options{Address: n.address, Dir: n.dir, TLSAddress: n.tlsAddress, PeerAddress: n.peerAddress}
 		if b.certificate != nil {
 			o.Certificate = b.certificate.file
 		}

@@ -16,7 +16,6 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/bench"
-	"github.com/oncelog/oncelog/bench/peers/internal/model"
 	"github.com/oncelog/oncelog/internal/measure/loadgen"
 )
 
@@ -126,7 +125,7 @@ func (m *measurement) produceLatency(ctx context.Context, c *kgo.Client) (float6
 	for i := range latencies {
 		due := began.Add(time.Duration(i) * time.Second / time.Duration(m.rate))
 		runtime.Gosched() // The goroutines that send the last record must not wait for this processor.
-		model.SleepUntil(due)
+		sleepUntil(due)
 		wait.Add(1)
 		c.Produce(ctx, &kgo.Record{Value: value, Partition: partitions - 1}, func(_ *kgo.Record, err error) {
 			latencies[i], errs[i] = time.Since(due), err

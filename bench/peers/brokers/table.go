@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/oncelog/oncelog/bench"
@@ -40,7 +39,6 @@ func format(m bench.Metric, v float64) string {
 type table struct {
 	bench.Report
 	brokers []*broker
-	model   string // the label of the modelled hardware; "": none
 }
 
 // result returns the rounds of a figure with a broker, or nil.
@@ -70,9 +68,6 @@ var headlines = []string{"transactions/s, clients: 1", "transactions/s, clients:
 // report returns the results with a row for each comparison.
 func (t *table) report() *bench.Report {
 	r := t.Report
-	if t.model != "" {
-		r.Machine.Model = strings.TrimSpace(r.Machine.Model + " (" + t.model + ")")
-	}
 	for _, pair := range t.pairs() {
 		for i := range r.Results {
 			ours := &r.Results[i]
@@ -165,9 +160,6 @@ func advantage(ours, other *bench.Result) string {
 
 // write prints the medians and then the ratios, with a line for each figure.
 func (t *table) write(w io.Writer) {
-	if t.model != "" {
-		fmt.Fprintf(w, "%s.\n\n", t.model)
-	}
 	report.WriteAligned(w, t.medians())
 	if len(t.pairs()) > 0 {
 		fmt.Fprintln(w)

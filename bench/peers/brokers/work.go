@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"runtime"
 	"slices"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/bench"
-	"github.com/oncelog/oncelog/bench/peers/internal/model"
 	"github.com/oncelog/oncelog/internal/measure/loadgen"
 )
 
@@ -74,7 +72,7 @@ func (s *settings) selected() (found []work, err error) {
 	if s.rounds < 1 || s.length <= 0 || s.partitions < 1 || s.rate < 1 {
 		return nil, fmt.Errorf("%d rounds of %v, %d partitions, %d records a second: all must be positive", s.rounds, s.length, s.partitions, s.rate)
 	}
-	if err := errors.Join(s.checkLineup(), s.model.check(s.cluster)); err != nil {
+	if err := s.checkLineup(); err != nil {
 		return nil, err
 	}
 	all := works
@@ -112,7 +110,7 @@ type measurement struct {
 // do does the work, and deletes its topic, so that a long run needs no more room than a round.
 func (m *measurement) do(ctx context.Context, w *work) error {
 	m.work = w.name
-	if err := errors.Join(m.resetDisk(), w.run(m, ctx), m.resetDisk()); err != nil || !m.created {
+	if err := w.run(m, ctx); err != nil || !m.created {
 		return err
 	}
 	c, err := m.broker.client()
@@ -184,10 +182,7 @@ func (m *measurement) prepareRound(bytes int64) error {
 	if m.warms {
 		return nil
 	}
-	if err := bench.PrepareRound(m.dir, bytes); err != nil {
-		return err
-	}
-	return m.resetDisk()
+	return bench.PrepareRound(m.dir, bytes)
 }
 
 // prepareProducing prepares the machine for a round that needs at most so many bytes of memory for each
@@ -210,14 +205,6 @@ func (m *measurement) noteProduced(bytes int64) {
 		m.broker.produced = map[string]int64{}
 	}
 	m.broker.produced[m.work] = max(m.broker.produced[m.work], bytes)
-}
-
-// resetDisk makes the model of the disk idle, and fails if the model has not worked.
-func (m *measurement) resetDisk() error {
-	if m.broker.disk == nil {
-		return nil
-	}
-	return m.broker.disk.Reset()
 }
 
 func noOptions(int) []kgo.Opt { return nil }
@@ -274,7 +261,7 @@ func (m *measurement) latency(ctx context.Context) error {
 	defer reader.Close()
 	wait := func(due time.Time) time.Time {
 		runtime.Gosched() // The goroutines that send the last record must not wait for this processor.
-		model.SleepUntil(due)
+		sleepUntil(due)
 		return due
 	}
 	tally, err := loadgen.EndToEnd{RecordBytes: recordBytes, Rate: m.rate, Timeout: startMax, Wait: wait}.Run(ctx, all[0], reader, m.length)
