@@ -82,16 +82,12 @@ type RepairPlan struct {
 	changes owner.Changes // nil in a plan that a program made
 }
 
-func init() {
-	owner.SetChanges = func(plan any, c owner.Changes) { plan.(*RepairPlan).changes = c }
-}
-
 // SetChanges attaches to a plan the files that it writes. It does nothing without a valid key.
 //
-// Deprecated: programs cannot use it, because they cannot get a key.
+// Deprecated: only a store needs this. Programs cannot use it, because they cannot get a key.
 func SetChanges(k owner.Key, p *RepairPlan, c owner.Changes) {
 	if k.Fits() {
-		owner.SetChanges(p, c)
+		p.changes = c
 	}
 }
 

@@ -13,6 +13,3 @@ type Prepared interface {
 	Replace() error
 	Discard() error
 }
-
-// SetChanges attaches changes to a *storage.RepairPlan. Package storage sets it when it is initialized.
-var SetChanges func(plan any, c Changes)

@@ -49,7 +49,7 @@ func TestDeprecated_Unused(t *testing.T) {
 	}
 }
 
-// forStore marks the names of package log that the module itself goes on using.
+// forStore marks the names that the module itself goes on using.
 const forStore = "\nDeprecated: only a store needs this."
 
 // deprecations has names as "package Name", "package Type.Method" or "package .Field".

@@ -59,6 +59,7 @@ var rules = map[string]func(s *source) []string{
 	"exported comments": checkExportedComments,
 	"quiet libraries":   checkQuiet,
 	"typed atomics":     checkAtomics,
+	"typed access":      checkTypedAccess,
 	"gofmt":             checkFormat,
 	"portable paths":    checkPaths,
 	"hand-over":         checkHandOver,

@@ -6,6 +6,8 @@ import (
 	"go/ast"
 	"go/format"
 	"go/token"
+	"go/types"
+	"path"
 	"slices"
 	"strings"
 )
@@ -178,6 +180,64 @@ func checkAtomics(s *source) (complaints []string) {
 		}
 	}
 	return complaints
+}
+
+// checkTypedAccess reports the two halves of a hook that the compiler cannot check: an exported variable with any in
+// its declared type, and an init function that sets a variable of another package.
+func checkTypedAccess(s *source) (complaints []string) {
+	if s.isTest() {
+		return nil
+	}
+	for _, d := range s.file.Decls {
+		switch d := d.(type) {
+		case *ast.GenDecl:
+			for _, spec := range d.Specs {
+				v, ok := spec.(*ast.ValueSpec)
+				if ok && v.Type != nil && slices.ContainsFunc(v.Names, (*ast.Ident).IsExported) && hasAny(v.Type) {
+					complaints = append(complaints, s.at(v.Pos(), "%s has any in its type: use owner.Inside", v.Names[0].Name))
+				}
+			}
+		case *ast.FuncDecl:
+			if funcName(d) != "init" {
+				continue
+			}
+			for n := range ast.Preorder(d) {
+				assignment, ok := n.(*ast.AssignStmt)
+				if ok && slices.ContainsFunc(assignment.Lhs, s.isImported) {
+					complaints = append(complaints, s.at(n.Pos(), "init sets a variable of another package: use owner.Inside"))
+				}
+			}
+		}
+	}
+	return complaints
+}
+
+// hasAny reports whether a type is the empty interface or contains it.
+func hasAny(t ast.Expr) bool {
+	for n := range ast.Preorder(t) {
+		if name, ok := n.(*ast.Ident); ok && name.Name == "any" {
+			return true
+		}
+		if literal, ok := n.(*ast.InterfaceType); ok && literal.Methods.NumFields() == 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// isImported reports whether e is a name from a package that the file imports.
+func (s *source) isImported(e ast.Expr) bool {
+	selector, ok := e.(*ast.SelectorExpr)
+	if !ok {
+		return false
+	}
+	pkg := types.ExprString(selector.X)
+	return slices.ContainsFunc(s.file.Imports, func(i *ast.ImportSpec) bool {
+		if i.Name != nil {
+			return i.Name.Name == pkg
+		}
+		return path.Base(strings.Trim(i.Path.Value, `"`)) == pkg
+	})
 }
 
 // handOvers names, by package and lock, the only function that may unlock it. A

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
@@ -165,7 +165,7 @@ func TestProducer_LimitsKeptBytes(t *testing.T) {
 	for range 3 {
 		must(p.SendTo(ctx, partition(1), m))
 	}
-	if durable := must(hook.StoreLog(s.Store, partition(1))).Frontiers().Durable; durable != 2 {
+	if durable := must(owner.Inside(s.Store).Log(partition(1))).Frontiers().Durable; durable != 2 {
 		t.Errorf("Send has waited for %d records at the limit, want 2", durable)
 	}
 	succeed(t, s.Reopen(ctx, partition(0)))

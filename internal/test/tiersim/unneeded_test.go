@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/tier"
 )
 
@@ -15,7 +15,7 @@ import (
 func (e *emergency) checkLaterSegmentsLeave() {
 	tp := oncelog.TopicPartition{Topic: "later"}
 	e.must(e.store.CreateTopic(ctx, tp.Topic, configOf(tp.Topic)), "create %s", tp.Topic)
-	l, err := hook.StoreLog(e.store, tp)
+	l, err := owner.Inside(e.store).Log(tp)
 	e.must(err, "%s", tp)
 	key := tier.KeyOf(l)
 	objects := func() []string {

@@ -53,7 +53,7 @@ type plan struct {
 func (o Partition) newPlan() *plan {
 	p := &plan{o: o}
 	p.Partition = o.Partition
-	owner.SetChanges(&p.RepairPlan, p)
+	storage.SetChanges(owner.Store(), &p.RepairPlan, p)
 	return p
 }
 
