@@ -17,22 +17,6 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// Errors of Groups.
-var (
-	ErrUnstable        = offsets.ErrUnstable        // an ongoing transaction has an offset there; try again when it has ended
-	ErrInvalidGroup    = offsets.ErrInvalidGroup    // the name cannot be stored in a record, or belongs to another kind of group
-	ErrUnknownGroup    = offsets.ErrUnknownGroup    // the group does not exist
-	ErrShareState      = offsets.ErrShareState      // a share group whose progress is not in this directory
-	ErrInvalidCommit   = offsets.ErrInvalidCommit   // an offset is invalid
-	ErrMetadataTooLong = offsets.ErrMetadataTooLong // of an offset
-	ErrOffsetsDamaged  = offsets.ErrDamaged         // the log of committed offsets is damaged
-)
-
-// OffsetOf returns the commit of an offset: next is the offset that the group reads next.
-func OffsetOf(tp TopicPartition, next int64) OffsetCommit {
-	return OffsetCommit{Partition: tp, Offset: next, LeaderEpoch: batch.None}
-}
-
 // Groups has the offsets that consumer groups committed, as Kafka's records in
 // __consumer_offsets. All methods are safe for concurrent use.
 //
@@ -52,6 +36,38 @@ type subscription struct{ group, topic string }
 
 // Groups returns the committed offsets.
 func (s *Store) Groups() *Groups { return s.groups }
+
+// Errors of Groups.
+var (
+	ErrUnstable        = offsets.ErrUnstable        // an ongoing transaction has an offset there; try again when it has ended
+	ErrInvalidGroup    = offsets.ErrInvalidGroup    // the name cannot be stored in a record, or belongs to another kind of group
+	ErrUnknownGroup    = offsets.ErrUnknownGroup    // the group does not exist
+	ErrShareState      = offsets.ErrShareState      // a share group whose progress is not in this directory
+	ErrInvalidCommit   = offsets.ErrInvalidCommit   // an offset is invalid
+	ErrMetadataTooLong = offsets.ErrMetadataTooLong // of an offset
+	ErrOffsetsDamaged  = offsets.ErrDamaged         // the log of committed offsets is damaged
+)
+
+// OffsetCommit is an offset to commit: the record that a group wants next in a partition.
+// OffsetOf returns one.
+//
+//	Partition   TopicPartition
+//	Offset      int64  // of the next record to read, at least 0
+//	LeaderEpoch int32  // of the last record read; -1 (batch.None): not known
+//	Metadata    string // any text of the application
+//	// ExpireMs is when the offset may be forgotten, in ms since 1970, as old clients send
+//	// it; 0: the store's retention of offsets applies. The leader epoch is not stored with
+//	// it.
+//	ExpireMs int64
+//	// TopicID is the id of the topic that the records were read from, or zero for whichever topic has
+//	// the name. If that topic has been deleted, the offset is refused, even if a new topic has its name.
+//	TopicID TopicID
+type OffsetCommit = storage.OffsetCommit
+
+// OffsetOf returns the commit of an offset: next is the offset that the group reads next.
+func OffsetOf(tp TopicPartition, next int64) OffsetCommit {
+	return OffsetCommit{Partition: tp, Offset: next, LeaderEpoch: batch.None}
+}
 
 // CommitOptions configures Groups.Commit. With the zero value, the commit waits until it is as durable
 // as the topic __consumer_offsets requires.
@@ -130,34 +146,17 @@ func (g *Groups) commitTransactional(ctx context.Context, c TransactionalCommit)
 	return g.offsets.CommitTransactional(ctx, c.Group, c.Producer, c.Offsets, log.AppendOptions{Guard: guard, NoWait: c.NoWait})
 }
 
-// prepare checks that the partitions exist, and creates __consumer_offsets if necessary.
-func (g *Groups) prepare(ctx context.Context, group string, offsets []OffsetCommit) error {
-	if err := g.store.leads(); err != nil {
-		return err
-	}
-	for i := range offsets {
-		if err := g.store.catalog.CheckOffset(&offsets[i]); err != nil {
-			return err
-		}
-	}
-	if _, err := g.store.catalog.StatePartitionOf(topic.ConsumerOffsets, group); !errors.Is(err, ErrUnknownPartition) {
-		return err
-	}
-	return g.store.participants.Create(ctx, topic.ConsumerOffsets)
-}
-
-// closed returns ErrClosed if the store is closed and there were no committed offsets. An empty
-// result would send a reader back to the start. If there are committed offsets, their
-// partitions return the error.
-func (g *Groups) closed() error {
-	if g.store.catalog.Total(topic.ConsumerOffsets) > 0 {
-		return nil
-	}
-	if _, err := g.store.catalog.Partition(TopicPartition{Topic: topic.ConsumerOffsets}); errors.Is(err, ErrClosed) {
-		return fmt.Errorf("committed offsets: %w", err)
-	}
-	return nil
-}
+// OffsetCommitted is the offset that a group has committed for a partition.
+//
+//	Partition   TopicPartition
+//	Offset      int64  // -1: none. 0 is an offset like any other
+//	LeaderEpoch int32  // -1: not known
+//	Metadata    string // that was committed with it
+//	CommitMs    int64  // when, in ms since 1970, or when it was last renewed for a reader; -1 with none
+//	// Err is oncelog.ErrUnstable where stable offsets were asked for and an ongoing
+//	// transaction holds one. The other fields say none then.
+//	Err error
+type OffsetCommitted = storage.OffsetCommitted
 
 // Fetch appends to dst the offset that the group has committed for each of the partitions, or -1 if
 // there is none. It sees every commit that returned before the call. If stable is set, a partition
@@ -180,6 +179,46 @@ func (g *Groups) FetchAll(ctx context.Context, dst []OffsetCommitted, group stri
 	}
 	return g.offsets.FetchAll(ctx, dst, group, offsets.FetchOptions{RequireStable: stable})
 }
+
+// GroupInfo describes a consumer group.
+//
+//	Name         string
+//	Kind         GroupKind
+//	ProtocolType string // of a classic group: "consumer" of consumers
+//	Generation   int32  // of a classic group; -1: none
+//	StateMs      int64  // since when a classic group is in its state, in ms since 1970; -1: not known
+//	Members      int    // with a record, whether they live or not; -1: the record cannot be read
+//	Offsets      int    // committed
+//	Pending      int    // in ongoing transactions
+//	Transactions int    // ongoing ones that have written to the group
+type GroupInfo = storage.Group
+
+// GroupDescription is a consumer group with its offsets.
+//
+//	GroupInfo                   // embedded, as Group
+//	Committed []OffsetCommitted // by partition
+//	Pending   []OffsetPending   // by partition and producer id
+type GroupDescription = storage.GroupDescription
+
+// OffsetPending is an offset in an ongoing transaction: it is committed with it.
+//
+//	Partition  TopicPartition
+//	ProducerID int64
+//	Offset     int64
+//	CommitMs   int64 // when it was sent, in ms since 1970
+type OffsetPending = storage.OffsetPending
+
+// GroupKind is the protocol of a consumer group. It prints as a word.
+type GroupKind = storage.GroupKind
+
+// Kinds of groups.
+const (
+	GroupSimple   = storage.GroupSimple   // offsets only
+	GroupClassic  = storage.GroupClassic  // JoinGroup and SyncGroup
+	GroupConsumer = storage.GroupConsumer // KIP-848
+	GroupShare    = storage.GroupShare    // KIP-932
+	GroupStreams  = storage.GroupStreams  // KIP-1071
+)
 
 // List returns all groups, ordered by name. If it cannot read some partitions, it returns an
 // error in addition to the groups of the others.
@@ -234,22 +273,6 @@ func (g *Groups) DeleteOffsets(ctx context.Context, group string, partitions []T
 // what was read so far, and takes no lock.
 func (g *Groups) MemoryBytes() int64 { return g.offsets.MemoryBytes() }
 
-// count adds more to the number of open readers of a topic for a group.
-func (g *Groups) count(group, topic string, more int) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	of := subscription{group, topic}
-	if g.readers[of] += more; g.readers[of] == 0 {
-		delete(g.readers, of)
-	}
-}
-
-func (g *Groups) reads(group, topic string) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.readers[subscription{group, topic}] > 0
-}
-
 // Expire removes offsets older than Options.OffsetsRetention, if that is set, of groups without members. It
 // keeps an offset while an ongoing transaction commits to the partition, or a Reader of the
 // group for the topic is open. It also removes groups that have had neither members nor offsets
@@ -259,22 +282,6 @@ func (g *Groups) Expire(ctx context.Context) (int, error) {
 		return 0, err
 	}
 	return g.offsets.Expire(ctx, offsets.ExpireOptions{Reads: g.reads})
-}
-
-// relocate moves offsets to the right partitions, if an earlier Open did not know how many
-// partitions __consumer_offsets has.
-func (g *Groups) relocate(ctx context.Context) error {
-	if !g.store.catalog.Former(topic.ConsumerOffsets) {
-		return nil
-	}
-	all, err := g.offsets.Relocate(ctx)
-	if err == nil && all {
-		err = g.store.catalog.ForgetFormer(topic.ConsumerOffsets)
-	}
-	if err != nil {
-		return fmt.Errorf("move committed offsets to the partitions of their groups: %w", err)
-	}
-	return nil
 }
 
 // published is what a commit has appended.
@@ -389,3 +396,67 @@ func (g *Groups) Records(ctx context.Context, group string) ([]GroupRecord, erro
 	}
 	return records, err
 }
+
+// prepare checks that the partitions exist, and creates __consumer_offsets if necessary.
+func (g *Groups) prepare(ctx context.Context, group string, offsets []OffsetCommit) error {
+	if err := g.store.leads(); err != nil {
+		return err
+	}
+	for i := range offsets {
+		if err := g.store.catalog.CheckOffset(&offsets[i]); err != nil {
+			return err
+		}
+	}
+	if _, err := g.store.catalog.StatePartitionOf(topic.ConsumerOffsets, group); !errors.Is(err, ErrUnknownPartition) {
+		return err
+	}
+	return g.store.participants.Create(ctx, topic.ConsumerOffsets)
+}
+
+// closed returns ErrClosed if the store is closed and there were no committed offsets. An empty
+// result would send a reader back to the start. If there are committed offsets, their
+// partitions return the error.
+func (g *Groups) closed() error {
+	if g.store.catalog.Total(topic.ConsumerOffsets) > 0 {
+		return nil
+	}
+	if _, err := g.store.catalog.Partition(TopicPartition{Topic: topic.ConsumerOffsets}); errors.Is(err, ErrClosed) {
+		return fmt.Errorf("committed offsets: %w", err)
+	}
+	return nil
+}
+
+// count adds more to the number of open readers of a topic for a group.
+func (g *Groups) count(group, topic string, more int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	of := subscription{group, topic}
+	if g.readers[of] += more; g.readers[of] == 0 {
+		delete(g.readers, of)
+	}
+}
+
+func (g *Groups) reads(group, topic string) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.readers[subscription{group, topic}] > 0
+}
+
+// relocate moves offsets to the right partitions, if an earlier Open did not know how many
+// partitions __consumer_offsets has.
+func (g *Groups) relocate(ctx context.Context) error {
+	if !g.store.catalog.Former(topic.ConsumerOffsets) {
+		return nil
+	}
+	all, err := g.offsets.Relocate(ctx)
+	if err == nil && all {
+		err = g.store.catalog.ForgetFormer(topic.ConsumerOffsets)
+	}
+	if err != nil {
+		return fmt.Errorf("move committed offsets to the partitions of their groups: %w", err)
+	}
+	return nil
+}
+
+// The types below are defined in package storage, which other packages share. Their comments
+// repeat the fields.

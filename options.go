@@ -17,16 +17,6 @@ import (
 	"github.com/oncelog/oncelog/log"
 )
 
-// Durability selects the failures that an acknowledged append survives.
-type Durability = log.Durability
-
-// The durability modes. A greater value is a stronger guarantee.
-const (
-	DurabilityDefault = log.DurabilityDefault // the topic's mode, or else the store's, or else DurabilityFsync
-	DurabilityOS      = log.DurabilityOS      // the append survives a crash of the process
-	DurabilityFsync   = log.DurabilityFsync   // the append also survives a power loss
-)
-
 // Options configures a Store. The zero value is ready to use: a field that is left at zero takes
 // its default.
 type Options struct {
@@ -158,36 +148,15 @@ type Options struct {
 	Events func(Event)
 }
 
-// Minimum sizes that work: a few of the largest batches for the write buffer, and a few slots.
+// Durability selects the failures that an acknowledged append survives.
+type Durability = log.Durability
+
+// The durability modes. A greater value is a stronger guarantee.
 const (
-	memoryBytesMin = 2 << 20
-	tailBytesMin   = 256 << 10
+	DurabilityDefault = log.DurabilityDefault // the topic's mode, or else the store's, or else DurabilityFsync
+	DurabilityOS      = log.DurabilityOS      // the append survives a crash of the process
+	DurabilityFsync   = log.DurabilityFsync   // the append also survives a power loss
 )
-
-// openSegmentsDefault is the maximum default of Options.OpenSegmentsMax.
-const openSegmentsDefault = 1024
-
-// openSegmentsMin is the minimum default, however few files the process may open.
-const openSegmentsMin = 8
-
-// activeSegmentsMax returns how many files of active segments stay open: half of those that the
-// process may open.
-func activeSegmentsMax() int { return max(vfs.DescriptorsMax()/2, openSegmentsMin) }
-
-// mappedBytesDefault is 4 GiB, or 256 MiB with addresses of 32 bits.
-const mappedBytesDefault int64 = 256 << 20 << (4 * (bits.UintSize / 64))
-
-// windows returns the limits of mapped segments.
-func (o Options) windows() segment.WindowLimits {
-	if o.Pread {
-		return segment.WindowLimits{}
-	}
-	count := min(cmp.Or(o.MappedBytes, mappedBytesDefault)/segment.WindowStride, windowsMax)
-	return segment.WindowLimits{Count: int(count), Stride: segment.WindowStride, ReadMin: segment.WindowReadMin}
-}
-
-// windowsMax is a quarter of the mappings that Linux allows a process by default.
-const windowsMax = 16 << 10
 
 // ErrInvalidOptions: an option is invalid. The text says which, and what is valid.
 var ErrInvalidOptions = log.ErrInvalidOptions
@@ -259,3 +228,34 @@ func (o Options) catalog(dir string, files *segment.Files, ages *clock.Clock) ca
 		Compaction: cleaner.Options(o.Compaction), CompactionOf: topicconfig.CacheCompaction(),
 	}
 }
+
+// Minimum sizes that work: a few of the largest batches for the write buffer, and a few slots.
+const (
+	memoryBytesMin = 2 << 20
+	tailBytesMin   = 256 << 10
+)
+
+// openSegmentsDefault is the maximum default of Options.OpenSegmentsMax.
+const openSegmentsDefault = 1024
+
+// openSegmentsMin is the minimum default, however few files the process may open.
+const openSegmentsMin = 8
+
+// activeSegmentsMax returns how many files of active segments stay open: half of those that the
+// process may open.
+func activeSegmentsMax() int { return max(vfs.DescriptorsMax()/2, openSegmentsMin) }
+
+// mappedBytesDefault is 4 GiB, or 256 MiB with addresses of 32 bits.
+const mappedBytesDefault int64 = 256 << 20 << (4 * (bits.UintSize / 64))
+
+// windows returns the limits of mapped segments.
+func (o Options) windows() segment.WindowLimits {
+	if o.Pread {
+		return segment.WindowLimits{}
+	}
+	count := min(cmp.Or(o.MappedBytes, mappedBytesDefault)/segment.WindowStride, windowsMax)
+	return segment.WindowLimits{Count: int(count), Stride: segment.WindowStride, ReadMin: segment.WindowReadMin}
+}
+
+// windowsMax is a quarter of the mappings that Linux allows a process by default.
+const windowsMax = 16 << 10

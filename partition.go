@@ -9,6 +9,7 @@ import (
 	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/tier/logreader"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Partition is one partition of a store. Look it up once and keep it for many calls: it stays
@@ -23,6 +24,13 @@ type Partition struct {
 	log   atomic.Pointer[log.Log] // the last open log; nil: none yet
 }
 
+// TopicPartition names a partition of a topic. It is comparable, and prints as
+// "topic-index".
+//
+//	Topic string
+//	Index int32
+type TopicPartition = storage.TopicPartition
+
 // Find returns a partition. Errors: ErrUnknownPartition, ErrClosed. It also returns a damaged
 // partition: Read skips the damage, and Append returns its *CorruptionError.
 func (s *Store) Find(tp TopicPartition) (*Partition, error) {
@@ -33,35 +41,6 @@ func (s *Store) Find(tp TopicPartition) (*Partition, error) {
 	return p, nil
 }
 
-// writable returns the log of the partition, and looks it up again if it was closed.
-func (p *Partition) writable() (*log.Log, error) {
-	if l := p.log.Load(); l != nil && !hook.Ended(l) {
-		return l, nil
-	}
-	l, err := p.store.catalog.Partition(p.name)
-	if err != nil {
-		return nil, err
-	}
-	p.log.Store(l)
-	return l, nil
-}
-
-// appendable does the same as writable, but refuses state topics.
-func (p *Partition) appendable() (*log.Log, error) {
-	if p.name.Internal() {
-		return nil, fmt.Errorf("%w: %s is written by Transactions and Groups only", ErrInternalTopic, p.name.Topic)
-	}
-	return p.writable()
-}
-
-// readable does the same as writable, but also returns the log of a damaged partition.
-func (p *Partition) readable() (*log.Log, error) {
-	if l, err := p.writable(); err == nil {
-		return l, nil
-	}
-	return p.store.readable(p.name)
-}
-
 // Name returns the topic and index of the partition.
 func (p *Partition) Name() TopicPartition { return p.name }
 
@@ -70,6 +49,34 @@ func (p *Partition) Append(ctx context.Context, b batch.Batch, o AppendOptions) 
 	l, err := p.appendable()
 	if err == nil {
 		err = p.store.appendTo(ctx, &a, l, b, &o)
+	}
+	return a, err
+}
+
+// AppendDraft does the same as Append for the batch that d stands for, and stores the same bytes.
+// An uncompressed batch is encoded directly in the write buffer, so keys and values are copied
+// once, and nothing is checked twice. d is neither modified nor kept.
+//
+// Errors: those of Append, and of batch.Builder.Finish; ErrFault if d has bytes that were read in
+// place, and their file has failed. Nothing is stored then. A draft whose greatest timestamp is 0, as
+// when the field is left out, gets batch.ErrInvalidTimestamp if the topic would delete it for its age.
+func (p *Partition) AppendDraft(ctx context.Context, d *batch.Draft, o AppendOptions) (a Appended, err error) {
+	l, err := p.appendable()
+	if err == nil {
+		err = p.store.leads()
+	}
+	if err != nil {
+		return a, err
+	}
+	var lo log.AppendOptions
+	o.copyTo(&lo)
+	if d.Transactional && !d.Control {
+		if lo.Guard, err = p.store.enlist(ctx, l, p.name, d.Producer, d.BaseSequence, &o); err != nil {
+			return a, p.store.closedCause(p.name, l, err)
+		}
+	}
+	if err = hook.AppendDraft(ctx, l, &a, d, &lo); err != nil {
+		err = p.store.appendErr(ctx, l, err, &o)
 	}
 	return a, err
 }
@@ -168,6 +175,18 @@ func (p *Partition) TrySearch(q TimeSearch) (found log.TimeOffset, retry <-chan 
 	return p.store.tier.reader.TrySearch(l, logreader.Query(q))
 }
 
+// ProducerInfo is what a partition remembers of a producer.
+//
+//	Producer         batch.Producer
+//	LastSequence     int32 // -1: no batch of this epoch, or of a coordinator
+//	OffsetDelta      int32 // last offset minus first of the last batch
+//	CoordinatorEpoch int32 // -1: no marker so far
+//	Batches          int   // remembered: 0 to 5; of a snapshot 0 or 1
+//	LastOffset       int64 // of the last batch; -1 if Batches is 0
+//	LastTimestamp    int64 // ms since 1970, of the last batch or marker
+//	TxnFirst         int64 // first offset of the ongoing transaction; -1: none
+type ProducerInfo = storage.ProducerInfo
+
 // Producer returns the state of a producer id in the partition, and whether it is known.
 func (p *Partition) Producer(id int64) (info ProducerInfo, known bool, err error) {
 	l, err := p.readable()
@@ -188,6 +207,13 @@ func (p *Partition) Producers() ([]ProducerInfo, error) {
 	return l.Producers(), nil
 }
 
+// OngoingTxn is a transaction that has begun in a partition and has no marker there yet.
+//
+//	Producer      batch.Producer
+//	First         int64 // offset of its first batch
+//	LastTimestamp int64 // ms since 1970, of its last batch
+type OngoingTxn = storage.OngoingTxn
+
 // Ongoing returns the ongoing transactions in the partition, by their first offset. The slice
 // belongs to the caller.
 func (p *Partition) Ongoing() ([]OngoingTxn, error) {
@@ -197,6 +223,12 @@ func (p *Partition) Ongoing() ([]OngoingTxn, error) {
 	}
 	return l.Ongoing(), nil
 }
+
+// EpochEntry is the first offset of a leader epoch.
+//
+//	Epoch int32
+//	Start int64
+type EpochEntry = storage.EpochEntry
 
 // Epochs returns the leader epochs of the partition, in order. The slice belongs to the caller.
 func (p *Partition) Epochs() ([]EpochEntry, error) {
@@ -257,4 +289,69 @@ func (p *Partition) Metrics() (log.Metrics, error) {
 		return log.Metrics{}, err
 	}
 	return l.Metrics(), nil
+}
+
+// writable returns the log of the partition, and looks it up again if it was closed.
+func (p *Partition) writable() (*log.Log, error) {
+	if l := p.log.Load(); l != nil && !hook.Ended(l) {
+		return l, nil
+	}
+	l, err := p.store.catalog.Partition(p.name)
+	if err != nil {
+		return nil, err
+	}
+	p.log.Store(l)
+	return l, nil
+}
+
+// appendable does the same as writable, but refuses state topics.
+func (p *Partition) appendable() (*log.Log, error) {
+	if p.name.Internal() {
+		return nil, fmt.Errorf("%w: %s is written by Transactions and Groups only", ErrInternalTopic, p.name.Topic)
+	}
+	return p.writable()
+}
+
+// readable does the same as writable, but also returns the log of a damaged partition.
+func (p *Partition) readable() (*log.Log, error) {
+	if l, err := p.writable(); err == nil {
+		return l, nil
+	}
+	return p.store.readable(p.name)
+}
+
+// Deletion names the records that Store.DeleteRecords removes from one partition.
+type Deletion struct {
+	Partition TopicPartition
+	Below     int64 // the new start of the partition; -1: its high watermark
+}
+
+// Deleted is the outcome of one Deletion.
+type Deleted struct {
+	Start int64 // of the partition afterwards, if Err is nil
+	Err   error
+}
+
+// DeleteRecords does the same as Partition.DeleteRecords for several partitions, and returns their
+// outcomes in the same order. One may fail while others succeed. Use it instead of a loop: each call
+// rewrites files that list all partitions of the store.
+func (s *Store) DeleteRecords(ctx context.Context, deletions []Deletion) []Deleted {
+	outcomes := make([]Deleted, len(deletions))
+	var logs []*log.Log
+	var offsets []int64
+	var places []int
+	for i, d := range deletions {
+		var l *log.Log
+		if outcomes[i].Err = s.leads(); outcomes[i].Err == nil {
+			l, outcomes[i].Err = s.catalog.Partition(d.Partition)
+		}
+		if outcomes[i].Err == nil {
+			logs, offsets, places = append(logs, l), append(offsets, d.Below), append(places, i)
+		}
+	}
+	s.tier.manager.RecordTrims(ctx, logs, offsets)
+	for i, err := range s.catalog.DeleteRecords(ctx, logs, offsets) {
+		outcomes[places[i]] = Deleted{Start: logs[i].Frontiers().LogStart, Err: err}
+	}
+	return outcomes
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -51,108 +52,6 @@ var (
 	errInterrupted = errors.New("the pool has stopped")
 	errGoexit      = errors.New("the handler has called runtime.Goexit")
 )
-
-// supervise starts work, and returns its result. It returns earlier if a handler is stuck, and leaves that behind.
-func (w *poolWorker) supervise() error {
-	// The interval is short even for long locks, because a broker can change the group's lock timeout.
-	ticker := time.NewTicker(min(w.store.shares.Config(w.o.Queue.Group).LockDuration/4, stallPatience(w.o.JobTimeout)))
-	defer ticker.Stop()
-	ended := make(chan error, 1)
-	work := func() {
-		err := errGoexit
-		defer func() { ended <- err }()
-		err = w.work()
-	}
-	go work()
-	for late := w.finishing.Done(); ; {
-		select {
-		case err := <-ended:
-			if err != errGoexit {
-				return err
-			}
-			if a := w.leaveHandler(); a.job != nil {
-				a.cancel()
-				w.abort(a.job, err)
-			}
-			go work()
-			continue
-		case <-ticker.C:
-		case <-late:
-			late = nil // every call of work but the handler ends with the context
-		}
-		w.check()
-		if job := w.giveUpHandler(); job != nil {
-			return w.leaveBehind(job, ended)
-		}
-	}
-}
-
-// giveUpHandler returns the job of a handler that is stuck, or nil. The worker then takes no other job.
-func (w *poolWorker) giveUpHandler() *Delivery {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if !w.handling || w.attempt.job != nil {
-		return nil
-	}
-	if time.Since(w.over) < poolStuckAfter && w.finishing.Err() == nil {
-		return nil
-	}
-	w.replaced.Store(true)
-	return w.held.Load()
-}
-
-// check renews the lock of a running attempt, or ends the attempt if it is over.
-func (w *poolWorker) check() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if a := w.attempt; a.job != nil {
-		if patience := stallPatience(w.o.JobTimeout); time.Since(w.began(&a.job.pool)) >= patience/2 {
-			w.stalls.sample(w.store, patience)
-		}
-		err := a.ctx.Err()
-		if err == nil || a.hasJustTimedOut() {
-			err = w.renew(a.job)
-		}
-		if err != nil {
-			w.endAttempt(a, err)
-		}
-	} else if job := w.held.Load(); job != nil && !w.handling { // the worker may be waiting for the disk
-		_ = w.renew(job) // it fails as soon as the commit has pinned the lock
-	}
-}
-
-// endAttempt ends an attempt whose handler still runs. The caller holds mu.
-func (w *poolWorker) endAttempt(a attempt, cause error) {
-	failure := w.failureOf(a, cause)
-	blameless := w.isBlameless(&a.job.pool, failure)
-	a.cancel()
-	w.attempt = attempt{}
-	if blameless {
-		w.fail(w.postpone(a.job, failure))
-	} else {
-		w.abort(a.job, failure)
-	}
-	w.over = time.Now() // Until now the handler may have waited for the disk too, or for mu.
-}
-
-// enterHandler hands an attempt to supervise, unless the pool takes no more jobs.
-func (w *poolWorker) enterHandler(a attempt) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.handling = w.receiving.Err() == nil; w.handling {
-		w.attempt = a
-	}
-	return w.handling
-}
-
-// leaveHandler takes the attempt back. The result is zero if supervise has ended it.
-func (w *poolWorker) leaveHandler() attempt {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	a := w.attempt
-	w.handling, w.attempt = false, attempt{}
-	return a
-}
 
 // work processes jobs until the pool stops.
 func (w *poolWorker) work() error {
@@ -358,4 +257,208 @@ func (w *poolWorker) backoff(attempt int) (delay time.Duration) {
 		}
 	}()
 	return max(w.o.Backoff(attempt), 0)
+}
+
+// supervise starts work, and returns its result. It returns earlier if a handler is stuck, and leaves that behind.
+func (w *poolWorker) supervise() error {
+	// The interval is short even for long locks, because a broker can change the group's lock timeout.
+	ticker := time.NewTicker(min(w.store.shares.Config(w.o.Queue.Group).LockDuration/4, stallPatience(w.o.JobTimeout)))
+	defer ticker.Stop()
+	ended := make(chan error, 1)
+	work := func() {
+		err := errGoexit
+		defer func() { ended <- err }()
+		err = w.work()
+	}
+	go work()
+	for late := w.finishing.Done(); ; {
+		select {
+		case err := <-ended:
+			if err != errGoexit {
+				return err
+			}
+			if a := w.leaveHandler(); a.job != nil {
+				a.cancel()
+				w.abort(a.job, err)
+			}
+			go work()
+			continue
+		case <-ticker.C:
+		case <-late:
+			late = nil // every call of work but the handler ends with the context
+		}
+		w.check()
+		if job := w.giveUpHandler(); job != nil {
+			return w.leaveBehind(job, ended)
+		}
+	}
+}
+
+// giveUpHandler returns the job of a handler that is stuck, or nil. The worker then takes no other job.
+func (w *poolWorker) giveUpHandler() *Delivery {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.handling || w.attempt.job != nil {
+		return nil
+	}
+	if time.Since(w.over) < poolStuckAfter && w.finishing.Err() == nil {
+		return nil
+	}
+	w.replaced.Store(true)
+	return w.held.Load()
+}
+
+// check renews the lock of a running attempt, or ends the attempt if it is over.
+func (w *poolWorker) check() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if a := w.attempt; a.job != nil {
+		if patience := stallPatience(w.o.JobTimeout); time.Since(w.began(&a.job.pool)) >= patience/2 {
+			w.stalls.sample(w.store, patience)
+		}
+		err := a.ctx.Err()
+		if err == nil || a.hasJustTimedOut() {
+			err = w.renew(a.job)
+		}
+		if err != nil {
+			w.endAttempt(a, err)
+		}
+	} else if job := w.held.Load(); job != nil && !w.handling { // the worker may be waiting for the disk
+		_ = w.renew(job) // it fails as soon as the commit has pinned the lock
+	}
+}
+
+// endAttempt ends an attempt whose handler still runs. The caller holds mu.
+func (w *poolWorker) endAttempt(a attempt, cause error) {
+	failure := w.failureOf(a, cause)
+	blameless := w.isBlameless(&a.job.pool, failure)
+	a.cancel()
+	w.attempt = attempt{}
+	if blameless {
+		w.fail(w.postpone(a.job, failure))
+	} else {
+		w.abort(a.job, failure)
+	}
+	w.over = time.Now() // Until now the handler may have waited for the disk too, or for mu.
+}
+
+// enterHandler hands an attempt to supervise, unless the pool takes no more jobs.
+func (w *poolWorker) enterHandler(a attempt) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.handling = w.receiving.Err() == nil; w.handling {
+		w.attempt = a
+	}
+	return w.handling
+}
+
+// leaveHandler takes the attempt back. The result is zero if supervise has ended it.
+func (w *poolWorker) leaveHandler() attempt {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	a := w.attempt
+	w.handling, w.attempt = false, attempt{}
+	return a
+}
+
+// poolJob is the part of a Delivery that only the jobs of a pool use. An abort does not release such a job,
+// because the pool decides what becomes of it.
+type poolJob struct {
+	tx    *Txn                // the transaction that the handler gets; nil: the delivery is not from a pool
+	moved atomic.Pointer[Txn] // the other transaction in which the handler has accepted the job, or nil
+
+	stalledBefore int64 // the total of the pool's stallMeter when the attempt began
+
+	ctx    context.Context // of the attempt; set before the handler runs
+	inTime atomic.Bool     // the handler has returned nil before ctx ended, so the commit may take longer
+}
+
+// ended returns the error of the attempt's context if the job may no longer be accepted. A handler that has left its
+// work because of that context may return nil, or commit with another context, although its output is incomplete.
+func (j *poolJob) ended() error {
+	if j.ctx == nil || j.inTime.Load() {
+		return nil
+	}
+	if err := j.ctx.Err(); err != nil {
+		return err
+	}
+	// A call that has taken its deadline from the context may notice it before the context does.
+	if deadline, _ := j.ctx.Deadline(); time.Until(deadline) <= 0 {
+		return context.DeadlineExceeded
+	}
+	return nil
+}
+
+// began returns when the attempt's handler was called.
+func (p *pool) began(j *poolJob) time.Time {
+	deadline, _ := j.ctx.Deadline()
+	return deadline.Add(-p.o.JobTimeout)
+}
+
+// moveTo ends the job's own transaction if another one accepts the job. Its records could then no longer be
+// committed together with the acknowledgement, so it must have none.
+func (j *poolJob) moveTo(ctx context.Context, t *Txn) error {
+	if j.tx == nil || j.tx == t || j.moved.Load() != nil {
+		return nil
+	}
+	p := j.tx.producer
+	if err := p.lock(ctx); err != nil {
+		return err
+	}
+	defer p.gate.Unlock()
+	if err := p.usable(j.tx); err != nil {
+		return fmt.Errorf("%w: the job's attempt has ended: %w", ErrLockExpired, err)
+	}
+	if p.touched.Load() || slices.ContainsFunc(p.all(), func(a *accumulator) bool { return !a.idle() }) {
+		return fmt.Errorf("%w: the handler has sent records in the pool's transaction, so no other one can accept its job; "+
+			"send them in the transaction that accepts the job", ErrInvalidOptions)
+	}
+	j.moved.Store(t)
+	return j.tx.abort(ctx)
+}
+
+// stallMeter measures for how long the disk of a pool's store has stalled, so that a stall costs no job an attempt.
+//
+// The time that a handler spends in calls of the store would be the wrong measure, because a job that writes without
+// end spends all its time there. A stall is a single wait for the disk that lasts. The meter finds it in the logs'
+// lists of waiting operations, so it does not matter with which call or context a handler waits. Only workers whose
+// attempts take long look at these lists.
+type stallMeter struct {
+	total atomic.Int64 // the duration of all stalls that were seen
+
+	mu      sync.Mutex    // guards the rest; never held during I/O
+	sampled time.Duration // Store.stallTime of the last sample
+	found   time.Time     // when a sample last found a stall
+}
+
+// stallPatience returns how long a wait must last to be a stall for jobs with this timeout.
+func stallPatience(jobTimeout time.Duration) time.Duration {
+	return min(max(jobTimeout/8, 100*time.Millisecond), time.Second/2)
+}
+
+// sample looks for a stall, unless another worker has just done that.
+func (m *stallMeter) sample(s *Store, patience time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := s.stallTime()
+	if now-m.sampled < patience/2 {
+		return
+	}
+	if waited := s.longestWait(now); waited >= patience {
+		m.total.Add(int64(min(waited, now-m.sampled)))
+		m.found = time.Now()
+	}
+	m.sampled = now
+}
+
+// hasDelayed reports whether stalls explain the timeout of an attempt that began when total was before. They must
+// have taken a quarter of its time, or have lasted until its end.
+func (m *stallMeter) hasDelayed(before int64, jobTimeout time.Duration) bool {
+	stalled := time.Duration(m.total.Load() - before)
+	if stalled == 0 {
+		return false
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return stalled >= jobTimeout/4 || time.Since(m.found) <= 2*stallPatience(jobTimeout)
 }

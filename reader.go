@@ -1,8 +1,13 @@
 package oncelog
 
 import (
+	"bytes"
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"iter"
+	"slices"
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/batch"
@@ -10,59 +15,6 @@ import (
 	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
 )
-
-// ReaderOptions of NewReader. Either Topic or Partitions must be set.
-type ReaderOptions struct {
-	Topic      string           // read all partitions of this topic
-	Partitions []TopicPartition // or read these
-	// FollowNewPartitions makes a reader of a Topic also read the partitions that are added later,
-	// from their first record or the committed offset of Group. If the topic is created again, the
-	// reader continues with the partitions of the new one. Position and Offsets have a new partition
-	// after the next read.
-	//
-	// Partitions that were added while no reader of Group was running begin at their first record
-	// too. These are the ones after the last partition in which the group has a committed offset.
-	// So if Start is set, commit all of Reader.Offsets, and not only the partitions that had records.
-	//
-	// Without this option, the reader keeps the partitions that it had when it was created. If the
-	// topic gets more, it reports EventPartitionsUnread.
-	FollowNewPartitions bool
-	// Isolation is ReadUncommitted by default, as in Kafka's clients. ReadCommitted shows a
-	// transaction completely or not at all.
-	Isolation Isolation
-	// Start is where the reader begins. The zero value is the first record.
-	Start Start
-	// Group makes the reader begin at the last committed offsets of the group, and at Start in
-	// partitions without one. If an ongoing transaction commits offsets there, NewReader
-	// returns ErrUnstable. Create the transactional producer first, which ends the transaction
-	// of its predecessor, or does so in Resolve if it has TwoPhase.
-	//
-	// Readers of one group do not divide its partitions among them, as Kafka's consumers do:
-	// each reads all partitions that it was given. Give them different Partitions.
-	Group string
-	// Reset is where the reader continues in a partition that does not have the required
-	// offset. The zero value is the first record for a reader with a Group, and an error for
-	// others.
-	Reset Reset
-	// BytesMax limits how much is read at once, over all partitions; 0: 50 MiB.
-	BytesMax int
-	// ReuseRecords makes Poll use the memory of its earlier results again, so that it allocates nothing. Its records
-	// are then valid only until the next Poll, and the reader keeps the memory of eight results. Set it if you finish
-	// with the records before you poll again. Send copies a message, so a pipeline can.
-	ReuseRecords bool
-}
-
-func (o *ReaderOptions) validate() error {
-	switch {
-	case (o.Topic == "") == (len(o.Partitions) == 0):
-		return fmt.Errorf("%w: a reader needs a Topic or Partitions, and not both", ErrInvalidOptions)
-	case o.FollowNewPartitions && o.Topic == "":
-		return fmt.Errorf("%w: FollowNewPartitions needs a Topic instead of Partitions", ErrInvalidOptions)
-	case o.Reset > ResetNone:
-		return fmt.Errorf("%w: Reset is %d, want ResetEarliest, ResetLatest or ResetNone", ErrInvalidOptions, o.Reset)
-	}
-	return hook.CheckIsolation(o.Isolation)
-}
 
 // Reader returns the records of some partitions. Those of one partition are in the order of
 // their offsets. Control records are left out, and at ReadCommitted the records of ongoing and
@@ -130,6 +82,78 @@ type source struct {
 	watched bool // its watch was started, and its index has not been received since
 }
 
+// ReaderOptions of NewReader. Either Topic or Partitions must be set.
+type ReaderOptions struct {
+	Topic      string           // read all partitions of this topic
+	Partitions []TopicPartition // or read these
+	// FollowNewPartitions makes a reader of a Topic also read the partitions that are added later,
+	// from their first record or the committed offset of Group. If the topic is created again, the
+	// reader continues with the partitions of the new one. Position and Offsets have a new partition
+	// after the next read.
+	//
+	// Partitions that were added while no reader of Group was running begin at their first record
+	// too. These are the ones after the last partition in which the group has a committed offset.
+	// So if Start is set, commit all of Reader.Offsets, and not only the partitions that had records.
+	//
+	// Without this option, the reader keeps the partitions that it had when it was created. If the
+	// topic gets more, it reports EventPartitionsUnread.
+	FollowNewPartitions bool
+	// Isolation is ReadUncommitted by default, as in Kafka's clients. ReadCommitted shows a
+	// transaction completely or not at all.
+	Isolation Isolation
+	// Start is where the reader begins. The zero value is the first record.
+	Start Start
+	// Group makes the reader begin at the last committed offsets of the group, and at Start in
+	// partitions without one. If an ongoing transaction commits offsets there, NewReader
+	// returns ErrUnstable. Create the transactional producer first, which ends the transaction
+	// of its predecessor, or does so in Resolve if it has TwoPhase.
+	//
+	// Readers of one group do not divide its partitions among them, as Kafka's consumers do:
+	// each reads all partitions that it was given. Give them different Partitions.
+	Group string
+	// Reset is where the reader continues in a partition that does not have the required
+	// offset. The zero value is the first record for a reader with a Group, and an error for
+	// others.
+	Reset Reset
+	// BytesMax limits how much is read at once, over all partitions; 0: 50 MiB.
+	BytesMax int
+	// ReuseRecords makes Poll use the memory of its earlier results again, so that it allocates nothing. Its records
+	// are then valid only until the next Poll, and the reader keeps the memory of eight results. Set it if you finish
+	// with the records before you poll again. Send copies a message, so a pipeline can.
+	ReuseRecords bool
+}
+
+func (o *ReaderOptions) validate() error {
+	switch {
+	case (o.Topic == "") == (len(o.Partitions) == 0):
+		return fmt.Errorf("%w: a reader needs a Topic or Partitions, and not both", ErrInvalidOptions)
+	case o.FollowNewPartitions && o.Topic == "":
+		return fmt.Errorf("%w: FollowNewPartitions needs a Topic instead of Partitions", ErrInvalidOptions)
+	case o.Reset > ResetNone:
+		return fmt.Errorf("%w: Reset is %d, want ResetEarliest, ResetLatest or ResetNone", ErrInvalidOptions, o.Reset)
+	}
+	return hook.CheckIsolation(o.Isolation)
+}
+
+// Record is a record returned by a Reader. It is valid only until the reader reads again, seeks or is closed, and so
+// are its key, value and headers. Clone copies it, and so does Poll unless ReaderOptions.ReuseRecords is set.
+type Record struct {
+	TopicPartition
+	Offset    int64
+	Timestamp int64  // ms; -1: none
+	Key       []byte // nil: null
+	Value     []byte // nil: null
+	Headers   batch.Headers
+}
+
+// Clone returns a copy that stays valid.
+func (r *Record) Clone() *Record {
+	c := *r
+	c.Key, c.Value = bytes.Clone(r.Key), bytes.Clone(r.Value)
+	c.Headers = r.Headers.Clone()
+	return &c
+}
+
 // NewReader creates a reader. Close it.
 //
 // Errors: ErrInvalidOptions, ErrUnknownPartition, ErrUnstable, ErrClosed, the error with which a
@@ -190,6 +214,127 @@ func (r *Reader) join(more int) {
 	}
 }
 
+// Next waits for the next record. The record, with its key, value and headers, is valid until the
+// reader reads again, seeks or is closed. Use Record.Clone or Poll to keep records. Next, Poll and
+// Follow read only the partitions that have changed.
+//
+// Goroutines that share a reader must use Poll without ReuseRecords, because Next cannot know when its caller has finished
+// with a record. It only limits the harm of that mistake. A record stays intact until Next has returned
+// 8 more, or until a seek if it is not the newest. Once a call has been refused for concurrent use,
+// Next returns copies. Beyond these limits, a record that is still in use is overwritten without an
+// error, possibly with bytes of another topic.
+//
+// If the store is open read-only, Next, Poll and Follow open the directory again while they
+// wait, at most every 200 ms, to see what another process has appended. Then the other methods
+// of the reader also use that newer view; those of the store do not.
+func (r *Reader) Next(ctx context.Context) (*Record, error) {
+	if err := r.enter(); err != nil {
+		return nil, err
+	}
+	defer r.leave()
+	oldest := (r.loans.last + 1) % nextLoans
+	l := &r.loans.next[oldest]
+	if err := r.advance(ctx, l); err != nil {
+		return nil, err
+	}
+	r.loans.last = oldest
+	r.loans.hasNext = true
+	if r.guard.overlapped.Load() {
+		return l.record.Clone(), nil
+	}
+	return &l.record, nil
+}
+
+// Poll returns the next records, at least one and at most limit. It waits only if there is
+// none, and may return fewer than are available. A limit below 1 counts as 1.
+//
+// The records are copies that belong to the caller, and stay valid. Small keys and values share blocks of at most
+// 4 KiB, so use Record.Clone if you keep only a few of them for a long time.
+//
+// With ReaderOptions.ReuseRecords, the slice and its records are valid only until the next Poll. As with Next, the
+// reader limits the harm of keeping them. They stay intact until Poll has returned 8 more results, also after a seek
+// or Close. Once a call has been refused for concurrent use, Poll reuses nothing. Beyond these limits, a record that
+// is still in use is overwritten with a later one, without an error.
+//
+// Errors: the same as Next, and that of ctx if it ends before there is a record. With an error
+// it returns no records, and the positions are after those returned before.
+func (r *Reader) Poll(ctx context.Context, limit int) ([]Record, error) {
+	if err := r.enter(); err != nil {
+		return nil, err
+	}
+	defer r.leave()
+	var l loan // It is not lent, because the caller gets copies.
+	if err := r.advance(ctx, &l); err != nil {
+		return nil, err
+	}
+	result := r.polls.begin(limit, r.options.ReuseRecords && !r.guard.overlapped.Load())
+	for found := true; found; {
+		s := r.reading[r.current] // It has just delivered a record, and mostly has the next ones too.
+		result.add(s.TopicPartition, s.view.Record())
+		for len(result.records) < limit && s.view.Next() {
+			result.add(s.TopicPartition, s.view.Record())
+		}
+		if len(result.records) >= limit {
+			break
+		}
+		found, _ = r.deliver(&l) // The next call returns the error again.
+	}
+	return r.polls.end(result), nil
+}
+
+// Records iterates over the records that exist when the loop begins. It may also return some that are
+// appended meanwhile, but it ends even if appends never do. An error ends the iteration.
+//
+// Each record, with its key, value and headers, is valid only until the next one is read, because the
+// reader uses its memory again. Use Record.Clone or Poll to keep records. Scan is faster.
+func (r *Reader) Records(ctx context.Context) iter.Seq2[*Record, error] {
+	return r.iterate(ctx, readCopies)
+}
+
+// Follow iterates over the existing and all future records until ctx ends, which is not an
+// error. Any other error also ends the iteration. As with Records, each record is valid only until the
+// next one is read.
+func (r *Reader) Follow(ctx context.Context) iter.Seq2[*Record, error] {
+	return func(yield func(*Record, error) bool) {
+		for record, err := range r.iterate(ctx, readWaiting) {
+			if err != nil && ctx.Err() != nil && errors.Is(err, ctx.Err()) {
+				return
+			}
+			if !yield(record, err) {
+				return
+			}
+		}
+	}
+}
+
+// Scan calls each for the records that Records returns, and is faster: it reads them in place,
+// from the mapped segments, with their checksums verified.
+//
+// The record with its key, value and headers is read-only. It is valid until each returns or reads
+// from the reader, and only on the goroutine of each; Clone copies it. If its file is cut or the disk
+// fails meanwhile, each is ended as by a panic, and Scan returns ErrFault.
+//
+// Errors: the same as Records, ErrFault, and the first error of each. The reader then continues at
+// the record for which each has not succeeded, as it does after a panic of each.
+func (r *Reader) Scan(ctx context.Context, each func(*Record) error) error {
+	l, err := r.beginLoop()
+	if err != nil {
+		return err
+	}
+	defer r.endLoop(l)
+	l.fetched = nil
+	for {
+		results, any, err := r.fetchResults(ctx, readInPlace)
+		if err == nil {
+			l.ends.note(r, results)
+			err = r.scanResults(ctx, l, results, each)
+		}
+		if err != errMoved && (err != nil || !any || l.ends.areReached()) {
+			return err
+		}
+	}
+}
+
 // Close releases the memory of the reader. It does not change a record that the body of a loop or the
 // caller of Next is using. With Options.OffsetsRetention, the offsets of its group can expire from now on. Reads
 // and seeks return ErrClosed afterwards, and so does a read that is waiting on another goroutine. A second Close
@@ -232,3 +377,262 @@ func (r *Reader) keepUnpacked(s *source) *batch.Records {
 
 // find returns the source of a partition, or nil.
 func (r *Reader) find(tp TopicPartition) *source { return r.byName[tp] }
+
+// advance waits for the next record, and stores it in l.
+func (r *Reader) advance(ctx context.Context, l *loan) error {
+	for {
+		if found, err := r.deliver(l); found || err != nil {
+			return err
+		}
+		if _, err := r.fetch(ctx, readWaiting); err != nil {
+			return err
+		}
+	}
+}
+
+func (r *Reader) iterate(ctx context.Context, mode readMode) iter.Seq2[*Record, error] {
+	return func(yield func(*Record, error) bool) {
+		if err := r.yieldRecords(ctx, mode, yield); err != nil {
+			yield(nil, err)
+		}
+	}
+}
+
+// yieldRecords calls yield for each record, until there is none or yield returns false.
+func (r *Reader) yieldRecords(ctx context.Context, mode readMode, yield func(*Record, error) bool) error {
+	l, err := r.beginLoop()
+	if err != nil {
+		return err
+	}
+	defer r.endLoop(l)
+	for {
+		if err := ctx.Err(); err != nil { // check ctx even if much was fetched already
+			return err
+		}
+		found, err := r.deliver(&l.loan)
+		if err != nil {
+			return err
+		}
+		if !found {
+			if l.ends.areReached() {
+				return nil
+			}
+			if any, err := r.fetch(ctx, mode); err != nil || !any {
+				return err
+			}
+			if mode != readWaiting {
+				l.ends.note(r, r.results)
+			}
+			continue
+		}
+		r.pause(l)
+		if !yield(&l.record, nil) {
+			return nil
+		}
+		if !r.resume(l) {
+			return cmp.Or(ctx.Err(), r.refusal())
+		}
+	}
+}
+
+// scanBytes is what Scan reads of a partition at once. The bytes are still in the cache of the
+// processor when their checksums are verified and their records are returned.
+const scanBytes = 256 << 10
+
+// errMoved ends the scan of results that are outdated, because the reader was moved while the function
+// of Scan ran.
+var errMoved = errors.New("oncelog: the reader was moved")
+
+// scanResults calls each for the records of the results, and closes them.
+func (r *Reader) scanResults(ctx context.Context, l *readerLoop, results []FetchResult, each func(*Record) error) error {
+	r.results = nil // the methods that are called while each runs must not close or reuse them
+	defer func() {
+		closeAll(results)
+		if l.hasGuard && r.results == nil {
+			r.results = results[:0]
+		}
+	}()
+	for i := range results {
+		if err := r.scanResult(ctx, l, r.reading[i], results[i].Fetched, each); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// scanned has two positions of a source: after the last record for which the function of Scan has
+// succeeded, and after the last one that it got.
+type scanned struct{ done, given int64 }
+
+// scanResult calls each for the records of one result. After an error or a panic the source goes
+// back to the record for which each has not succeeded, unless another call has moved that source or
+// is running.
+func (r *Reader) scanResult(ctx context.Context, l *readerLoop, s *source, f *Fetched, each func(*Record) error) (err error) {
+	at, drops, seeks, failed := scanned{s.view.Position, s.view.Position}, r.drops, s.seeks, true
+	defer func() {
+		if !failed {
+			return
+		}
+		if !l.hasGuard && !r.guard.takeAfterClose() {
+			err = errors.Join(err, errConcurrentReader)
+			return
+		}
+		l.hasGuard = true
+		unmoved := seeks == s.seeks && s.view.Position == at.given
+		if drops == r.drops || unmoved {
+			r.drop() // Another call may have fetched from the later position.
+			s.view.Position = at.done
+			r.markDue(s)
+		}
+	}()
+	err = f.View(func() error { return r.scanRecords(ctx, l, s, f, &at, each) })
+	failed = err != nil && err != errMoved
+	if err == errMoved && !l.hasGuard {
+		return r.refusal()
+	}
+	return err
+}
+
+// scanRecords is the part of scanResult that runs in the view. It also returns errMoved if it cannot
+// take the guard again.
+func (r *Reader) scanRecords(ctx context.Context, l *readerLoop, s *source, f *Fetched, at *scanned, each func(*Record) error) error {
+	drops, ended := r.drops, ctx.Done()
+	record := &l.record
+	record.TopicPartition = s.TopicPartition
+	for s.view.Reset(f); s.view.Next(); at.done = at.given {
+		at.given = s.view.Position
+		if ended != nil && ctx.Err() != nil {
+			return ctx.Err()
+		}
+		d := s.view.Record()
+		record.Offset, record.Timestamp, record.Key, record.Value, record.Headers = d.Offset, d.Timestamp, d.Key, d.Value, d.Headers
+		l.unpacked = s.unpacked
+		r.pause(l)
+		if err := each(record); err != nil {
+			return err
+		}
+		if !r.resume(l) || drops != r.drops {
+			return errMoved
+		}
+		if err := hook.Intact(f); err != nil {
+			return err
+		}
+	}
+	if err := s.view.Err(); err != nil {
+		return fmt.Errorf("read %s: %w", s.TopicPartition, err)
+	}
+	return nil
+}
+
+// loopEnds has where the partitions ended at the first fetch of Records or Scan. The loop stops when it has passed
+// them all, because a loop that went on to the present ends could chase appends for ever. It is empty until that fetch.
+type loopEnds []loopEnd
+
+type loopEnd struct {
+	source *source
+	offset int64
+	seeks  int // of the source at that fetch
+}
+
+// note takes the ends from the results of a fetch of all sources, unless they are known. After a seek it takes them
+// again, because the new position may belong to another log.
+func (e *loopEnds) note(r *Reader, results []FetchResult) {
+	if len(*e) > 0 && !slices.ContainsFunc(*e, loopEnd.isOutdated) {
+		return
+	}
+	*e = (*e)[:0]
+	for i := range results {
+		s := r.reading[i]
+		*e = append(*e, loopEnd{s, consumerview.End(results[i].Fetched.Frontiers, r.options.Isolation), s.seeks})
+	}
+}
+
+func (e loopEnd) isOutdated() bool { return e.seeks != e.source.seeks }
+
+// areReached reports whether the loop has returned all records that existed when it began.
+func (e loopEnds) areReached() bool {
+	isAhead := func(end loopEnd) bool { return end.isOutdated() || end.source.view.Position < end.offset }
+	return len(e) > 0 && !slices.ContainsFunc(e, isAhead)
+}
+
+// polls has the memory for the results of Poll. The guard of the reader protects it.
+type polls struct {
+	owned  pollResult            // is empty between two calls, so that it keeps nothing of the caller's
+	reused [nextLoans]pollResult // the last results, with ReuseRecords
+	newest uint                  // index in reused
+	count  int                   // of the records in the last result
+}
+
+// begin returns an empty result for up to limit records.
+func (p *polls) begin(limit int, reuse bool) *pollResult {
+	if !reuse {
+		p.owned.records = make([]Record, 0, max(min(limit, p.count), 1))
+		return &p.owned
+	}
+	p.newest = (p.newest + 1) % nextLoans
+	result := &p.reused[p.newest]
+	result.isReused = true
+	result.records = result.records[:0]
+	result.block = result.block[:0]
+	return result
+}
+
+// end returns the records of a complete result.
+func (p *polls) end(result *pollResult) []Record {
+	records := result.records
+	p.count = len(records)
+	p.owned = pollResult{}
+	return records
+}
+
+// pollResult has copies of records. Their keys and values share blocks of memory, because an allocation for each would
+// take most of the time of Poll.
+type pollResult struct {
+	records  []Record
+	block    []byte // the newest block; its length is the part that is used
+	isReused bool   // The block grows until a whole result fits.
+}
+
+// Limits of the blocks that belong to the caller, who may keep a block alive with a single key.
+const (
+	ownedBlockBytesMax  = 4 << 10
+	sharedFieldBytesMax = ownedBlockBytesMax / 8
+)
+
+// add appends a copy of a record.
+func (p *pollResult) add(tp TopicPartition, from *batch.Record) {
+	n := len(p.records)
+	p.records = slices.Grow(p.records, 1)[:n+1]
+	c := &p.records[n] // Each field is stored once.
+	c.TopicPartition = tp
+	c.Offset = from.Offset
+	c.Timestamp = from.Timestamp
+	c.Key = p.clone(from.Key)
+	c.Value = p.clone(from.Value)
+	if p.isReused {
+		c.Headers, p.block = from.Headers.CloneTo(p.block)
+	} else {
+		c.Headers = from.Headers.Clone()
+	}
+}
+
+// clone does the same as bytes.Clone.
+func (p *pollResult) clone(field []byte) []byte {
+	n := len(field)
+	if n == 0 {
+		return bytes.Clone(field)
+	}
+	if n > cap(p.block)-len(p.block) {
+		size := max(2*cap(p.block), n) // So a single record gets no more than it needs.
+		if !p.isReused {
+			if n > sharedFieldBytesMax {
+				return bytes.Clone(field)
+			}
+			size = min(size, ownedBlockBytesMax)
+		}
+		p.block = make([]byte, 0, size)
+	}
+	start := len(p.block)
+	p.block = append(p.block, field...)
+	return p.block[start : start+n : start+n]
+}

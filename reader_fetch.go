@@ -4,6 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"runtime"
+	"slices"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/store/consumerview"
+	"github.com/oncelog/oncelog/internal/store/follow"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // readMode is how a reader fetches.
@@ -103,59 +114,442 @@ func (r *Reader) deliver(l *loan) (bool, error) {
 	return false, nil
 }
 
-// Reset is where a reader continues in a partition that does not have the required offset, as
-// auto.offset.reset for Kafka's consumers. Retention may have removed the records while the
-// reader or its group was inactive, or the log lost its end. If it is known where such a loss began,
-// ResetEarliest and ResetLatest continue there.
-type Reset uint8
+// A waiting reader does not read a partition again that had nothing new. It watches the
+// partition until that changes. Every source is due, or watched, or both.
 
-const (
-	// ResetDefault is ResetEarliest for a reader with a Group, and ResetNone without.
-	ResetDefault  Reset = iota
-	ResetEarliest       // at the first record
-	ResetLatest         // after the last record that the isolation level shows
-	ResetNone           // reading ends with an *OffsetError, until Seek
-)
-
-// resetsTo returns where the reader continues after an error, or false if the error ends it.
-func (r *Reader) resetsTo(err error) (Start, bool) {
-	if !errors.Is(err, ErrOffsetOutOfRange) {
-		return Start{}, false
-	}
-	var loss *lossError
-	switch o := r.options; {
-	case o.Reset == ResetNone || o.Reset == ResetDefault && o.Group == "":
-		return Start{}, false
-	case errors.As(err, &loss):
-		return AtOffset(loss.from), true
-	case o.Reset == ResetLatest:
-		return Latest(), true
-	}
-	return Earliest(), true
+// watches has the watches of a reader. The zero value is that of a reader that never waited.
+type watches struct {
+	list    []log.Watch // by index of the source
+	changed chan int    // indexes of the sources whose watch has ended; it has capacity for all
+	cleanup runtime.Cleanup
 }
 
-// reset moves a source to another position if its own is out of range, and reports that as an
-// event, because the reader may have missed records.
-func (r *Reader) reset(s *source, err error) error {
-	if err == errReopened {
+func stopAll(list []log.Watch) {
+	for i := range list {
+		list[i].Stop()
+	}
+}
+
+// close stops all watches.
+func (w *watches) close() {
+	w.cleanup.Stop()
+	stopAll(w.list)
+	*w = watches{}
+}
+
+// markDue adds a source to those that the next fetch reads.
+func (r *Reader) markDue(s *source) {
+	if !s.due {
+		s.due, r.due = true, append(r.due, s)
+	}
+}
+
+// markChanged marks the source as due whose watch has ended.
+func (r *Reader) markChanged(index int) {
+	r.sources[index].watched = false
+	r.markDue(r.sources[index])
+}
+
+// askAll prepares requests for all sources.
+func (r *Reader) askAll() {
+	r.reading = append(append(r.reading[:0], r.sources[r.next:]...), r.sources[:r.next]...)
+	r.ask()
+}
+
+// askDue prepares requests for the sources that are due, in the same order as askAll.
+func (r *Reader) askDue() {
+	for range len(r.watches.changed) {
+		r.markChanged(<-r.watches.changed)
+	}
+	n := len(r.sources)
+	if len(r.due) == 0 && n > 0 { // a store can refuse reads before it has closed its logs
+		r.markDue(r.sources[r.next])
+	}
+	slices.SortFunc(r.due, func(a, b *source) int { return (a.index+n-r.next)%n - (b.index+n-r.next)%n })
+	r.reading = append(r.reading[:0], r.due...)
+	r.ask()
+}
+
+func (r *Reader) ask() {
+	r.asked = r.asked[:0]
+	for _, s := range r.reading {
+		r.asked = append(r.asked, FetchRequest{TopicPartition: s.TopicPartition, Offset: s.view.Position})
+	}
+}
+
+// fetchChanged reads the sources that are due, and waits until one has batches or an error.
+func (r *Reader) fetchChanged(ctx context.Context, o FetchOptions) ([]FetchResult, error) {
+	o.NoBucketWait = true // a fetch that waits for the bucket would not notice the watched sources
+	for {
+		r.askDue()
+		results, err := r.store.Fetch(ctx, r.asked, o)
+		if err != nil {
+			return nil, err
+		}
+		r.refuseOutdated(results)
+		found := slices.ContainsFunc(results, endsWait)
+		if r.watchIdle(results, found); found {
+			return results, nil
+		}
+		pending := pendingOf(results)
+		closeAll(results)
+		o.Results = results
+		if len(r.due) > 0 && pending == nil {
+			continue
+		}
+		r.store.waits.Add(1)
+		select {
+		case index := <-r.watches.changed:
+			r.markChanged(index)
+		case <-pending:
+		case <-r.layoutChanged:
+			if err := r.followTopic(ctx); err != nil {
+				return nil, err
+			}
+		case <-r.closing.Done():
+			return nil, errReaderClosed
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// endsWait reports whether a result has batches or an error.
+func endsWait(f FetchResult) bool { return f.Err != nil || f.Len() > 0 }
+
+// watchIdle watches the sources that had nothing to read. The others stay due. If found is set,
+// a result can be empty because its batches did not fit beside those of another.
+func (r *Reader) watchIdle(results []FetchResult, found bool) {
+	r.due = r.due[:0]
+	for i, f := range results {
+		s := r.reading[i]
+		s.due = false
+		if endsWait(f) || f.pending != nil {
+			r.markDue(s)
+		} else if end := consumerview.End(f.Fetched.Frontiers, r.options.Isolation); found && s.view.Position < end || !r.watch(s, end) {
+			r.markDue(s)
+		}
+	}
+}
+
+// watch makes a source due when the end of what its partition shows differs from seen. It
+// returns false if the partition is not available; the next read returns the error.
+func (r *Reader) watch(s *source, seen int64) bool {
+	if s.watched {
+		return true
+	}
+	l, err := r.store.readable(s.TopicPartition)
+	if err != nil {
+		return false
+	}
+	w := &r.watches
+	if w.list == nil {
+		w.list, w.changed = make([]log.Watch, len(r.sources)), make(chan int, len(r.sources))
+		w.cleanup = runtime.AddCleanup(r, stopAll, w.list) // for a reader that is never closed
+	}
+	s.watched = true
+	w.list[s.index].Start(l, frontierOf(r.options.Isolation), seen, w.changed, s.index)
+	return true
+}
+
+// followed is the newest view of the directory that a reader of a read-only store has. A
+// read-only store shows its directory as of one moment, so the reader opens the directory again
+// to see what another process has appended since. The zero value is the view of the reader's
+// store.
+type followed struct {
+	store *Store
+	seen  follow.Sighting // state of the files before store was opened
+}
+
+// view returns the store from which the reader reads. After the reader's store is closed, it
+// returns that one, which returns ErrClosed.
+func (r *Reader) view() *Store {
+	if r.followed.store != nil && r.store.catalog.Background().Err() == nil {
+		return r.followed.store
+	}
+	return r.store
+}
+
+// unguardedView returns the view for a method that does not hold the guard.
+func (r *Reader) unguardedView() *Store {
+	r.guard.closeMu.Lock() // Close on another goroutine changes the view.
+	defer r.guard.closeMu.Unlock()
+	return r.view()
+}
+
+// await does the same as Store.Fetch without a time limit, for a read-only store. It returns
+// once another process has appended something, or with an error.
+func (r *Reader) await(ctx context.Context, o FetchOptions) ([]FetchResult, error) {
+	open, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(r.store.catalog.Background(), cancel)()
+	defer context.AfterFunc(r.closing, cancel)()
+	results, err := r.awaitAppends(open, o)
+	if err != nil && r.closed.Load() {
+		return nil, errReaderClosed
+	}
+	if err != nil && ctx.Err() == nil && open.Err() != nil {
+		err = fmt.Errorf("read: the store: %w", ErrClosed)
+	}
+	return results, err
+}
+
+func (r *Reader) awaitAppends(ctx context.Context, o FetchOptions) ([]FetchResult, error) {
+	for {
+		results, err := r.fetchView(ctx, o)
+		if err != nil || slices.ContainsFunc(results, endsWait) {
+			return results, err
+		}
+		err = r.files().Await(ctx, r.followed.seen)
+		closeAll(results)
+		if err == nil {
+			err = r.reopen(ctx)
+		}
+		if err == nil {
+			err = r.followTopic(ctx)
+		}
+		if err != nil {
+			return nil, err
+		}
+		r.askAll()
+		o.Results = results
+	}
+}
+
+// fetchView fetches from the view of the reader. A read-only store is opened again if another
+// process has deleted or compacted a segment.
+func (r *Reader) fetchView(ctx context.Context, o FetchOptions) ([]FetchResult, error) {
+	for try := 0; ; try++ {
+		results, err := r.view().Fetch(ctx, r.asked, o)
+		r.refuseOutdated(results)
+		if err != nil || !r.store.options.ReadOnly || try == follow.Tries || !slices.ContainsFunc(results, isRemoved) {
+			return results, err
+		}
+		closeAll(results)
+		if err := r.reopen(ctx); err != nil {
+			return nil, err
+		}
+		o.Results = results
+	}
+}
+
+// isRemoved reports whether a segment was removed by another process since the directory was
+// opened, or was moved to the bucket while it was opened.
+func isRemoved(f FetchResult) bool {
+	_, unrecorded := f.Err.(*log.RemoteError)
+	return unrecorded || errors.Is(f.Err, fs.ErrNotExist)
+}
+
+// files returns the files with the reader's records.
+func (r *Reader) files() follow.Files {
+	fsys := r.store.options.FS
+	if fsys == nil {
+		fsys = vfs.Machine()
+	}
+	wants := func(tp topic.Partition) bool { return r.find(tp) != nil }
+	if name := r.options.Topic; name != "" { // It may have new partitions.
+		wants = func(tp topic.Partition) bool { return tp.Topic == name }
+	}
+	return follow.Files{FS: fsys, Dirs: []string{r.store.catalog.Dir()}, Wants: wants}
+}
+
+// reopen opens the directory again and replaces the view of the reader. It loads only the
+// reader's partitions, the transaction log, which shows what is committed, and the record of what is
+// in the bucket.
+func (r *Reader) reopen(ctx context.Context) error {
+	files := r.files()
+	whole := map[topic.Partition]int64{}
+	for _, s := range r.sources {
+		if l, err := r.view().catalog.Partition(s.TopicPartition); err == nil {
+			whole[s.TopicPartition] = l.Frontiers().LogEnd
+		}
+	}
+	o := r.store.options
+	o.Events, o.Transactions.Events, o.Logger = nil, nil, nil // they were reported when the store was opened
+	type opened struct {
+		followed
+		err error
+	}
+	done := make(chan opened)
+	go func() { // ends with the last call of the file system
+		var s opened
+		s.seen, s.err = files.Open(func(string) map[topic.Partition]int64 { return whole }, func(dir string, fsys vfs.FS) (_ bool, err error) {
+			o.FS = follow.Some(fsys, dir, func(tp topic.Partition) bool {
+				return tp.Topic == topic.TransactionState || tp.Topic == storage.TierState || files.Wants(tp)
+			})
+			s.store, err = Open(dir, o)
+			return err == nil, err
+		})
+		select {
+		case done <- s:
+		case <-ctx.Done():
+			if s.store != nil {
+				_ = s.store.Close(context.Background()) // only read
+			}
+		}
+	}()
+	select {
+	case s := <-done:
+		if s.err != nil {
+			return fmt.Errorf("read what was appended since: %w", s.err)
+		}
+		r.closeView()
+		r.followed = s.followed
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// closeView closes the store that reopen opened, if any.
+func (r *Reader) closeView() {
+	if r.followed.store != nil {
+		_ = r.followed.store.Close(context.Background()) // only read
+		r.followed = followed{}
+	}
+}
+
+// This file keeps a reader of a Topic up to date with that topic's partitions. Each fetch compares one channel to
+// find out whether the store's partitions have changed, and a waiting fetch also waits for that channel.
+
+// newSource returns a source that is not yet one of the reader's.
+func (r *Reader) newSource(tp TopicPartition) *source {
+	s := &source{TopicPartition: tp, view: consumerview.View{Isolation: r.options.Isolation}}
+	s.view.Keep = func() *batch.Records { return r.keepUnpacked(s) }
+	return s
+}
+
+// addSource makes the reader read a source.
+func (r *Reader) addSource(s *source) {
+	s.index = len(r.sources)
+	r.sources = append(r.sources, s)
+	r.byName[s.TopicPartition] = s
+}
+
+// followTopic adopts or reports the partitions that the reader's topic has gained. The caller holds the guard.
+func (r *Reader) followTopic(ctx context.Context) error {
+	if r.options.Topic == "" {
 		return nil
 	}
-	from := s.view.Position
-	if from == 0 && r.view().isReplaced(s) { // It skips nothing of the new topic.
-		r.adoptTopic(s)
+	view := r.view()
+	layout := view.catalog.LayoutChanged() // It is read first, so that no later change is missed.
+	if layout == r.layoutChanged {
 		return nil
 	}
-	to, resets := r.resetsTo(err)
-	if !resets {
-		return fmt.Errorf("read %s from offset %d: %w", s.TopicPartition, from, err)
+	sources, err := r.presentSources(ctx, view)
+	if err != nil {
+		return err
 	}
-	r.adoptTopic(s)
-	offset, e := r.locateFor(s, to)
-	if e != nil {
-		return fmt.Errorf("read %s: %w", s.TopicPartition, e)
+	r.layoutChanged = layout
+	if !slices.Equal(sources, r.sources) {
+		r.replaceSources(sources)
 	}
-	r.store.catalog.Report(Event{Kind: EventOffsetReset, Partition: s.TopicPartition, From: from, To: offset, Err: err})
-	s.view.Position = offset
-	r.markDue(s)
+	return nil
+}
+
+// presentSources returns the sources that the reader would have after followTopic, without changing it.
+func (r *Reader) presentSources(ctx context.Context, view *Store) ([]*source, error) {
+	if r.options.Topic == "" || view.catalog.LayoutChanged() == r.layoutChanged {
+		return r.sources, nil
+	}
+	t, _ := view.catalog.Topic(r.options.Topic)
+	if len(t.Partitions) == 0 { // The next read reports the deletion.
+		return r.sources, nil
+	}
+	var sources, added []*source
+	for _, index := range t.Partitions {
+		tp := TopicPartition{Topic: t.Name, Index: index}
+		s := r.find(tp)
+		if s == nil {
+			s = r.newSource(tp)
+			s.topicID = t.ID
+			added = append(added, s)
+		}
+		sources = append(sources, s)
+	}
+	if !r.options.FollowNewPartitions {
+		r.reportUnread(added)
+		return r.sources, nil
+	}
+	if err := r.locateAdded(ctx, view, added); err != nil {
+		return nil, fmt.Errorf("read the new partitions of topic %q: %w", t.Name, err)
+	}
+	return sources, nil
+}
+
+// reportUnread emits an event for partitions that the reader does not read, unless it has reported as many before.
+func (r *Reader) reportUnread(unread []*source) {
+	n := len(unread)
+	if r.unread.Swap(int32(n)) >= int32(n) {
+		return
+	}
+	first, last := unread[0], unread[n-1]
+	r.store.catalog.Report(Event{
+		Kind: EventPartitionsUnread, Partition: first.TopicPartition, Group: r.options.Group,
+		From: int64(first.Index), To: int64(last.Index), Count: n,
+	})
+}
+
+// locateAdded moves new sources to the committed offsets of the reader's group, or else to their first records.
+func (r *Reader) locateAdded(ctx context.Context, view *Store, added []*source) error {
+	var names []TopicPartition
+	for _, s := range added {
+		l, err := view.readable(s.TopicPartition)
+		if err != nil {
+			return err
+		}
+		s.log = l
+		s.view.Position = l.Frontiers().LogStart
+		names = append(names, s.TopicPartition)
+	}
+	if r.options.Group == "" || len(added) == 0 {
+		return nil
+	}
+	committed, err := r.store.groups.Fetch(ctx, nil, r.options.Group, names, true)
+	for i, c := range committed {
+		err = errors.Join(err, c.Err)
+		if c.Offset >= 0 && !r.store.isReplaced(added[i]) { // A read-only store can be older than the view.
+			added[i].view.Position = c.Offset
+		}
+	}
+	return err
+}
+
+// replaceSources makes the reader read other sources. Those that it keeps stay at their positions.
+func (r *Reader) replaceSources(sources []*source) {
+	r.drop()
+	r.watches.close() // They have room for the old sources only.
+	old := r.sources
+	r.sources, r.due, r.next = nil, nil, 0
+	clear(r.byName)
+	for _, s := range sources {
+		r.addSource(s)
+		s.watched = false
+		s.due = false
+		r.markDue(s)
+	}
+	for _, s := range old {
+		if r.find(s.TopicPartition) == nil {
+			s.due = true // A Scan that is still in it must not add it to r.due.
+			s.view.Close()
+		}
+	}
+}
+
+// startLaterPartitionsAtFirst is for a new reader that follows new partitions. Its group has begun in the topic if
+// it has a committed offset there. Partitions after the last such one were added since, so Start is not for them.
+func (r *Reader) startLaterPartitionsAtFirst(ctx context.Context, partitions []TopicPartition) error {
+	committed, err := r.store.groups.Fetch(ctx, nil, r.options.Group, partitions, true)
+	if err != nil {
+		return err
+	}
+	for i, c := range slices.Backward(committed) {
+		if c.Offset >= 0 {
+			for _, s := range r.sources[i+1:] {
+				s.start = Earliest()
+			}
+			break
+		}
+	}
 	return nil
 }

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/store/consumerview"
+	"github.com/oncelog/oncelog/internal/store/grouplag"
 	"github.com/oncelog/oncelog/internal/store/scan"
 	"github.com/oncelog/oncelog/internal/tier/logreader"
 	"github.com/oncelog/oncelog/log"
@@ -42,6 +44,20 @@ func AtOffset(offset int64) Start { return Start{startOffset, offset} }
 // Latest if there is none. Only records that the isolation level shows count, and transaction
 // markers never do.
 func AtTime(t time.Time) Start { return Start{startTime, t.UnixMilli()} }
+
+// Reset is where a reader continues in a partition that does not have the required offset, as
+// auto.offset.reset for Kafka's consumers. Retention may have removed the records while the
+// reader or its group was inactive, or the log lost its end. If it is known where such a loss began,
+// ResetEarliest and ResetLatest continue there.
+type Reset uint8
+
+const (
+	// ResetDefault is ResetEarliest for a reader with a Group, and ResetNone without.
+	ResetDefault  Reset = iota
+	ResetEarliest       // at the first record
+	ResetLatest         // after the last record that the isolation level shows
+	ResetNone           // reading ends with an *OffsetError, until Seek
+)
 
 // ToCommitted moves the reader to the last committed offsets of its group, or to where the
 // reader began in partitions without one. Call it after an aborted transaction that contained
@@ -147,6 +163,18 @@ func (r *Reader) SeekTo(tp TopicPartition, to Start) error {
 	return r.seek(tp, to)
 }
 
+// CaughtUp reports whether the reader has returned every record that the isolation level shows
+// now. Control records and records of aborted transactions do not count.
+func (r *Reader) CaughtUp() (bool, error) {
+	n, err := r.behind(1)
+	return n == 0 && err == nil, err
+}
+
+// Lag returns how many records that the isolation level shows now have not been returned, over
+// all partitions. It reads the headers of all their batches, whereas CaughtUp stops at the
+// first. That includes downloading the batches that are only in the bucket.
+func (r *Reader) Lag() (int64, error) { return r.behind(math.MaxInt64) }
+
 func (r *Reader) seek(tp TopicPartition, to Start) error {
 	s := r.find(tp)
 	if s == nil {
@@ -229,5 +257,192 @@ func (s *Store) reads(tp TopicPartition) scan.Read {
 		}
 		f, err := s.tier.reader.Read(l, offset, o)
 		return f, s.closedCause(tp, l, err)
+	}
+}
+
+// behind counts the records that were not returned yet, up to approximately most. It does not
+// change the state of the reader.
+func (r *Reader) behind(most int64) (n int64, err error) {
+	view := r.unguardedView()
+	sources, err := r.presentSources(context.Background(), view)
+	if err != nil {
+		return 0, err
+	}
+	for _, s := range sources {
+		at := s.view.Position
+		if _, err := view.checkPosition(s); err != nil && at != 0 {
+			if at, err = r.locateReset(view, s, err); err != nil {
+				return n, fmt.Errorf("read %s from offset %d: %w", s.TopicPartition, s.view.Position, err)
+			}
+		}
+		for n < most {
+			more, next, err := grouplag.Records(view.reads(s.TopicPartition), at, r.options.Isolation, most-n)
+			if n += more; err == nil {
+				break
+			}
+			if at, err = r.locateReset(view, s, err); err != nil {
+				return n, fmt.Errorf("read %s from offset %d: %w", s.TopicPartition, next, err)
+			}
+		}
+	}
+	return n, nil
+}
+
+// locateReset returns the offset at which the reader would continue after an error, or else that error.
+func (r *Reader) locateReset(view *Store, s *source, err error) (int64, error) {
+	to, resets := r.resetsTo(err)
+	if !resets {
+		return 0, err
+	}
+	return view.locate(s.TopicPartition, to, r.options.Isolation)
+}
+
+// resetsTo returns where the reader continues after an error, or false if the error ends it.
+func (r *Reader) resetsTo(err error) (Start, bool) {
+	if !errors.Is(err, ErrOffsetOutOfRange) {
+		return Start{}, false
+	}
+	var loss *lossError
+	switch o := r.options; {
+	case o.Reset == ResetNone || o.Reset == ResetDefault && o.Group == "":
+		return Start{}, false
+	case errors.As(err, &loss):
+		return AtOffset(loss.from), true
+	case o.Reset == ResetLatest:
+		return Latest(), true
+	}
+	return Earliest(), true
+}
+
+// reset moves a source to another position if its own is out of range, and reports that as an
+// event, because the reader may have missed records.
+func (r *Reader) reset(s *source, err error) error {
+	if err == errReopened {
+		return nil
+	}
+	from := s.view.Position
+	if from == 0 && r.view().isReplaced(s) { // It skips nothing of the new topic.
+		r.adoptTopic(s)
+		return nil
+	}
+	to, resets := r.resetsTo(err)
+	if !resets {
+		return fmt.Errorf("read %s from offset %d: %w", s.TopicPartition, from, err)
+	}
+	r.adoptTopic(s)
+	offset, e := r.locateFor(s, to)
+	if e != nil {
+		return fmt.Errorf("read %s: %w", s.TopicPartition, e)
+	}
+	r.store.catalog.Report(Event{Kind: EventOffsetReset, Partition: s.TopicPartition, From: from, To: offset, Err: err})
+	s.view.Position = offset
+	r.markDue(s)
+	return nil
+}
+
+// A position belongs to one topic. If that topic is deleted and created again, the same offset would skip the
+// first records of the new one. So the reader treats the position as out of range, whatever its value.
+
+// isReplaced reports whether the store has another topic under the name that a source reads.
+func (s *Store) isReplaced(src *source) bool {
+	id, found := s.catalog.TopicID(src.Topic)
+	return found && id != src.topicID
+}
+
+// checkTopic returns an *OffsetError if the position of a source belongs to an earlier topic.
+func (s *Store) checkTopic(src *source) error {
+	if !s.isReplaced(src) {
+		return nil
+	}
+	l, err := s.readable(src.TopicPartition)
+	if err != nil {
+		return err
+	}
+	f := l.Frontiers()
+	outside := &log.OffsetError{Requested: src.view.Position, LogStart: f.LogStart, LogEnd: f.LogEnd}
+	return fmt.Errorf("the topic was deleted and created again, so seek to a position in the new one: %w", outside)
+}
+
+// adoptTopic moves a source to the beginning of the present topic, if it has been reading an earlier one.
+func (r *Reader) adoptTopic(s *source) {
+	id, found := r.view().catalog.TopicID(s.Topic)
+	if !found || id == s.topicID {
+		return
+	}
+	s.topicID = id
+	s.log = nil
+	s.start = Earliest()
+	r.moveTo(s, 0)
+}
+
+// A partition that is opened again may have lost records that a reader has returned. New records then take their
+// offsets, and the reader would skip them. The partition begins a leader epoch at such a loss, so the reader
+// compares the epochs whenever it finds another log than before.
+
+// errReopened replaces a result that may come from the previous log of a partition. The reader fetches it again.
+var errReopened = errors.New("oncelog: the partition was opened again")
+
+// lossError is the error for a position after lost records.
+type lossError struct {
+	from    int64 // the offset of the first lost record
+	outside *log.OffsetError
+}
+
+func (e *lossError) Error() string {
+	return fmt.Sprintf("%v: the partition has lost its records from offset %d on, so seek to that offset", ErrOffsetOutOfRange, e.from)
+}
+
+func (e *lossError) Unwrap() error { return e.outside }
+
+// keptIn returns the position of a source, or the first offset before it whose record l has lost.
+func (s *source) keptIn(l *log.Log) int64 {
+	position := s.view.Position
+	if s.log == nil || s.log == l {
+		return position
+	}
+	end := s.log.Frontiers().LogEnd
+	known := s.log.EpochFor(end)
+	if position > end || known < 0 { // A seek beyond the end is not about the records of that log.
+		return position
+	}
+	for _, e := range l.Epochs() {
+		if e.Epoch > known {
+			return min(position, e.Start)
+		}
+	}
+	return position
+}
+
+// checkPosition returns an *OffsetError if the position of a source belongs to an earlier topic, or lies after
+// lost records. Otherwise it returns the log of the partition, or nil if that is not available.
+func (s *Store) checkPosition(src *source) (*log.Log, error) {
+	l, unavailable := s.readable(src.TopicPartition)
+	if err := s.checkTopic(src); err != nil || unavailable != nil {
+		return nil, err // A read reports why the partition is not available.
+	}
+	if kept := src.keptIn(l); kept < src.view.Position {
+		f := l.Frontiers()
+		return nil, &lossError{from: kept, outside: &log.OffsetError{Requested: src.view.Position, LogStart: f.LogStart, LogEnd: f.LogEnd}}
+	}
+	return l, nil
+}
+
+// refuseOutdated turns the results for outdated positions into errors. It must follow the fetch: neither a topic id
+// nor a log ever returns, so a partition that has the known ones afterwards also had them during the fetch.
+func (r *Reader) refuseOutdated(results []FetchResult) {
+	for i := range results {
+		s := r.reading[i]
+		l, err := r.view().checkPosition(s)
+		if l != nil && l != s.log {
+			s.log = l
+			if !r.store.options.ReadOnly { // The logs of a read-only view never change.
+				err = errReopened
+			}
+		}
+		if err != nil {
+			results[i].Close()
+			results[i].Err = err
+			results[i].pending = nil
+		}
 	}
 }

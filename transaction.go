@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -98,6 +101,156 @@ func (p *Producer) Begin(ctx context.Context) (*Txn, error) {
 	return p.txn, nil
 }
 
+// Transact runs f in a transaction, and commits it if f returns no error, or otherwise aborts
+// it. It returns the error of f, or of the commit. An abort does not end with ctx, but Transact
+// waits at most a second for it: the next transaction begins after it.
+//
+// If f has committed the transaction itself, Transact only returns the result of f. If f has aborted it and
+// returns nil, the error is ErrTxnEnded.
+//
+// If ctx has ended when f returns, Transact aborts and returns the error of ctx, unless f has prepared the transaction.
+//
+// If f fails after it has prepared the transaction, the database may have committed, so Transact does
+// not abort. Its error then also wraps ErrPrepared, and Resolve must end the transaction.
+func (p *Producer) Transact(ctx context.Context, f func(context.Context, *Txn) error) error {
+	t, err := p.Begin(ctx)
+	if err != nil {
+		return err
+	}
+	ended := false
+	defer func() { // f may panic, and a commit may fail without ending the transaction
+		if !ended {
+			_ = t.leave(ctx)
+		}
+	}()
+	if err := f(ctx, t); err != nil {
+		ended = true
+		if e := t.leave(ctx); e == errLeftPrepared || e != nil && ClassOf(e) == ClassFatal && ClassOf(err) != ClassFatal && !errors.Is(e, ErrTxnEnded) {
+			err = errors.Join(err, e)
+		}
+		return err
+	}
+	if !t.committed.Load() {
+		err = t.Commit(ctx)
+	}
+	ended = err == nil
+	return err
+}
+
+// Send does the same as Producer.Send in the transaction. Additional errors: ErrTxnEnded,
+// ErrPrepared.
+//
+// If the topic refuses the record, for example because it is too large, the error also wraps ErrAbortNeeded, and
+// the transaction cannot be committed. Neither can it after a record was lost later, or after an error of Accept or
+// SendOffsets. After any other error of Send, it can still be committed without that record. So send the record
+// again, or abort. As in Kafka, deleting a topic removes the transaction's records there, and does not prevent its commit.
+func (t *Txn) Send(ctx context.Context, topic string, m Message) (Ack, error) {
+	return t.producer.send(ctx, t, topic, nil, &m)
+}
+
+// SendTo sends a record to a given partition.
+func (t *Txn) SendTo(ctx context.Context, tp TopicPartition, m Message) (Ack, error) {
+	return t.producer.send(ctx, t, "", &tp, &m)
+}
+
+// SendOffsets adds offsets of a consumer group to the transaction: they are committed with it.
+// The offset of a partition is that of the next record to read, as returned by Reader.Position.
+//
+// Errors: ErrTxnEnded, ErrPrepared; those of Groups.CommitTransactional. After a retriable error call it
+// again, or abort: without the offsets the transaction cannot be committed.
+func (t *Txn) SendOffsets(ctx context.Context, group string, offsets ...OffsetCommit) error {
+	err := t.producer.markIfStopped(t.sendOffsets(ctx, group, offsets))
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if ClassOf(err) != ClassRetriable {
+		t.lose(err)
+	}
+	if err != nil && t.owed == nil {
+		t.owed = map[owedOffset]error{}
+	}
+	for i := range offsets {
+		if o := (owedOffset{group, offsets[i].Partition}); err != nil {
+			t.owed[o] = err
+		} else {
+			delete(t.owed, o)
+		}
+	}
+	return err
+}
+
+// Expect makes the transaction conditional: its next record in the partition must get this
+// offset, so that no other writer has appended since the caller read up to there. Otherwise
+// Commit returns an ErrAbortNeeded that wraps an *UnexpectedEndError.
+//
+// After that, abort, and call Begin or Transact again. It waits until the records in the way
+// can be read at ReadCommitted. Read them, and decide again. Markers of transactions also take
+// offsets, so use Reader.Position, not the offset after the last record.
+//
+// The expectation is about the partition, not about a key in it; see AppendOptions.Expect. It is checked
+// when that record is appended, so it has no effect if the transaction sends nothing more to the partition.
+//
+// Errors: the same as Send.
+func (t *Txn) Expect(ctx context.Context, tp TopicPartition, offset int64) error {
+	p := t.producer
+	if err := p.rlock(ctx); err != nil {
+		return err
+	}
+	defer p.gate.RUnlock()
+	if err := p.usable(t); err != nil {
+		return err
+	}
+	l, err := p.lockAccumulator(ctx, "", &tp, nil)
+	if err != nil {
+		return err
+	}
+	defer l.mu.Unlock()
+	if err := l.publish(ctx); err != nil { // the expectation does not apply to earlier records
+		return err
+	}
+	l.expect = ExpectOffset(offset)
+	return nil
+}
+
+// Commit sends the remaining records and commits. When it returns without error, everything
+// that was sent is visible, and has the strongest durability level of the store, of any of its
+// topics, and of the producer.
+//
+// Errors, by class (ClassOf):
+//
+// Retriable, and the error of ctx: nothing is decided. Try again or abort.
+//
+// Abortable: a record of the transaction was lost, the lock of a delivery has expired, or a mirrored batch
+// or marker has the producer's id. Abort.
+//
+// ErrOutcomeUnknown: the transaction may be committed. Call Commit again, or Begin, to find
+// out, unless the error is also fatal: then the outcome stays unknown.
+//
+// Fatal: with txn.ErrProducerFenced a newer producer has the id, or the transaction exceeded
+// its timeout and was aborted; ErrTxnEnded.
+//
+// A prepared transaction cannot be aborted after Commit was called, so never send its records again.
+// If ctx ends before the decision, Commit goes on for a second. After ErrOutcomeUnknown call Commit again,
+// or Begin. After a fatal error, Resolve of the next producer commits it. ErrDiverged means that
+// damage has taken some of its records.
+func (t *Txn) Commit(ctx context.Context) error {
+	if t.requestEnd(txnCommitting) {
+		return t.commitPrepared(ctx)
+	}
+	return t.commit(ctx)
+}
+
+// Abort aborts the transaction: its records are never shown at ReadCommitted, its offsets are not
+// committed, and its deliveries are released. Even after an error of Abort it cannot be committed any more: call Abort
+// again, or Begin. Errors: those of Commit; ErrOutcomeUnknown during or after a Commit whose outcome is
+// unknown: call Commit again.
+func (t *Txn) Abort(ctx context.Context) error {
+	t.noteStop(ctx)
+	if t.requestEnd(txnAborting) {
+		return t.patiently(ctx, t.abortUnlessPrepared)
+	}
+	return t.abortUnlessPrepared(ctx)
+}
+
 // endLast returns nil once the last transaction has ended, and ErrUnresolved if that was left prepared.
 func (p *Producer) endLast(ctx context.Context) error {
 	t := p.txn
@@ -148,40 +301,28 @@ func (p *Producer) revive(ctx context.Context) error {
 	return err
 }
 
-// Transact runs f in a transaction, and commits it if f returns no error, or otherwise aborts
-// it. It returns the error of f, or of the commit. An abort does not end with ctx, but Transact
-// waits at most a second for it: the next transaction begins after it.
-//
-// If f has committed the transaction itself, Transact only returns the result of f. If f has aborted it and
-// returns nil, the error is ErrTxnEnded.
-//
-// If ctx has ended when f returns, Transact aborts and returns the error of ctx, unless f has prepared the transaction.
-//
-// If f fails after it has prepared the transaction, the database may have committed, so Transact does
-// not abort. Its error then also wraps ErrPrepared, and Resolve must end the transaction.
-func (p *Producer) Transact(ctx context.Context, f func(context.Context, *Txn) error) error {
-	t, err := p.Begin(ctx)
-	if err != nil {
+// conflict is the actual end of a partition, after an expectation of a transaction failed.
+type conflict struct {
+	TopicPartition
+	end int64
+}
+
+// awaitConflict waits until readers at ReadCommitted can see the records that made the last
+// expectation fail. The last transaction has ended by then, so two transactions never wait for
+// each other.
+func (p *Producer) awaitConflict(ctx context.Context) error {
+	c := p.conflict.Load()
+	if c == nil {
+		return nil
+	}
+	if l, err := p.store.catalog.Partition(c.TopicPartition); err == nil {
+		_ = l.Wait(ctx, log.FrontierLastStable, c.end) // the next Send returns the error of a failed partition
+	}
+	if err := ctx.Err(); err != nil {
 		return err
 	}
-	ended := false
-	defer func() { // f may panic, and a commit may fail without ending the transaction
-		if !ended {
-			_ = t.leave(ctx)
-		}
-	}()
-	if err := f(ctx, t); err != nil {
-		ended = true
-		if e := t.leave(ctx); e == errLeftPrepared || e != nil && ClassOf(e) == ClassFatal && ClassOf(err) != ClassFatal && !errors.Is(e, ErrTxnEnded) {
-			err = errors.Join(err, e)
-		}
-		return err
-	}
-	if !t.committed.Load() {
-		err = t.Commit(ctx)
-	}
-	ended = err == nil
-	return err
+	p.conflict.Store(nil)
+	return nil
 }
 
 // leave aborts, but waits at most abortPatience. The next Begin waits for the rest. A prepared
@@ -191,47 +332,6 @@ func (t *Txn) leave(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortPatience)
 	defer cancel()
 	return t.abortUnlessPrepared(ctx)
-}
-
-// Send does the same as Producer.Send in the transaction. Additional errors: ErrTxnEnded,
-// ErrPrepared.
-//
-// If the topic refuses the record, for example because it is too large, the error also wraps ErrAbortNeeded, and
-// the transaction cannot be committed. Neither can it after a record was lost later, or after an error of Accept or
-// SendOffsets. After any other error of Send, it can still be committed without that record. So send the record
-// again, or abort. As in Kafka, deleting a topic removes the transaction's records there, and does not prevent its commit.
-func (t *Txn) Send(ctx context.Context, topic string, m Message) (Ack, error) {
-	return t.producer.send(ctx, t, topic, nil, &m)
-}
-
-// SendTo sends a record to a given partition.
-func (t *Txn) SendTo(ctx context.Context, tp TopicPartition, m Message) (Ack, error) {
-	return t.producer.send(ctx, t, "", &tp, &m)
-}
-
-// SendOffsets adds offsets of a consumer group to the transaction: they are committed with it.
-// The offset of a partition is that of the next record to read, as returned by Reader.Position.
-//
-// Errors: ErrTxnEnded, ErrPrepared; those of Groups.CommitTransactional. After a retriable error call it
-// again, or abort: without the offsets the transaction cannot be committed.
-func (t *Txn) SendOffsets(ctx context.Context, group string, offsets ...OffsetCommit) error {
-	err := t.producer.markIfStopped(t.sendOffsets(ctx, group, offsets))
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if ClassOf(err) != ClassRetriable {
-		t.lose(err)
-	}
-	if err != nil && t.owed == nil {
-		t.owed = map[owedOffset]error{}
-	}
-	for i := range offsets {
-		if o := (owedOffset{group, offsets[i].Partition}); err != nil {
-			t.owed[o] = err
-		} else {
-			delete(t.owed, o)
-		}
-	}
-	return err
 }
 
 func (t *Txn) sendOffsets(ctx context.Context, group string, offsets []OffsetCommit) error {
@@ -296,3 +396,361 @@ func (p *Producer) enlist(ctx context.Context, others ...TopicPartition) bool {
 	}
 	return true
 }
+
+func (t *Txn) commit(ctx context.Context) error {
+	p := t.producer
+	if err := p.lock(ctx); err != nil {
+		if t.decided.Load() {
+			return outcomeUnknown(err)
+		}
+		return err
+	}
+	defer p.gate.Unlock()
+	if t.followRequest(); t.state == txnCommitting {
+		if err := p.usable(nil); err != nil {
+			return outcomeUnknown(err)
+		}
+	} else if err := t.sendRest(ctx); err != nil {
+		return err
+	}
+	return t.end(ctx, true)
+}
+
+// sendRest appends the remaining records of an open transaction. It returns an error unless the logs
+// then have everything that was sent in it.
+func (t *Txn) sendRest(ctx context.Context) error {
+	p := t.producer
+	if err := p.usable(t); err != nil {
+		return err
+	}
+	if err := ctx.Err(); err != nil { // the caller may have left its work half done for the same reason
+		return err
+	}
+	listed := p.enlist(ctx, p.accepting.sortUnstaged()...)
+	for _, l := range p.all() {
+		if err := l.finishTransaction(ctx); err != nil {
+			return err
+		}
+		t.lose(l.checkOngoing(ctx))
+	}
+	if err := t.stageAccepted(ctx, listed); err != nil { // last, because locks cannot expire from here on
+		return err
+	}
+	if lost := t.lost.Load(); lost != nil {
+		switch { // aborting is pointless in these cases
+		case errors.Is(*lost, txn.ErrProducerFenced):
+			return t.fail(ctx, *lost)
+		case errors.Is(*lost, ErrFenced) && !p.idTaken.Load(): // a partition was the first to know
+			return t.fail(ctx, fmt.Errorf("%w: %w", txn.ErrProducerFenced, *lost))
+		}
+		return fmt.Errorf("%w: %w", ErrAbortNeeded, *lost)
+	}
+	return t.missing()
+}
+
+// abortUnlessPrepared does the same as Abort, but leaves a prepared transaction without a request to Resolve.
+func (t *Txn) abortUnlessPrepared(ctx context.Context) error {
+	if err := t.producer.lock(ctx); err != nil {
+		t.lose(ErrAborted)
+		t.left.Store(true)
+		if t.decided.Load() {
+			return outcomeUnknown(err)
+		}
+		return err
+	}
+	defer t.producer.gate.Unlock()
+	if t.followRequest(); t.state == txnPrepared {
+		t.left.Store(true)
+		return errLeftPrepared
+	}
+	return t.abortOpen(ctx)
+}
+
+// abortOpen aborts the transaction if that is still possible.
+func (t *Txn) abortOpen(ctx context.Context) error {
+	p := t.producer
+	switch t.state {
+	case txnCommitting:
+		return fmt.Errorf("%w: it may be committed; Commit again", ErrOutcomeUnknown)
+	case txnAborting, txnPreparing:
+		if err := p.usable(nil); err != nil {
+			return err
+		}
+	default:
+		if err := p.usable(t); err != nil {
+			return err
+		}
+	}
+	return t.abort(ctx)
+}
+
+func (t *Txn) abort(ctx context.Context) error {
+	t.state = txnAborting // unsent records are dropped, so it cannot be committed any more
+	for _, l := range t.producer.all() {
+		l.abortIfTakenOver(ctx)
+		l.drop()
+	}
+	t.giveBackIfStopped(ctx)
+	return t.end(ctx, false)
+}
+
+// end makes the coordinator end the transaction, if it knows it.
+func (t *Txn) end(ctx context.Context, commit bool) error {
+	p := t.producer
+	if !p.touched.Load() {
+		t.committed.Store(commit)
+		t.done(ctx)
+		return nil
+	}
+	before := t.decided.Swap(true)
+	next, err := t.endOnCoordinator(ctx, commit)
+	if err == nil {
+		p.identity = next
+		t.committed.Store(commit)
+		t.done(ctx)
+		return nil
+	}
+	if errors.Is(err, txn.ErrInvalidState) { // it was ended by another request, so it was not committed here
+		before = false
+		err = fmt.Errorf("%w: the transaction was aborted, after its timeout or for a newer producer: %w", txn.ErrProducerFenced, err)
+	}
+	if !before && !errors.Is(err, ErrOutcomeUnknown) {
+		t.decided.Store(false)
+	}
+	if txn.ClassOf(err) == txn.ClassFatal {
+		err = t.fail(ctx, err)
+	}
+	if commit && t.decided.Load() { // whatever failed now, an earlier request may have committed it
+		t.state = txnCommitting
+		err = outcomeUnknown(err)
+	}
+	return err
+}
+
+// endOnCoordinator calls the coordinator's End. If another operation for the id is in progress, it waits for
+// that and tries again. A producer that is being closed does not wait for partitions that are
+// not available.
+func (t *Txn) endOnCoordinator(ctx context.Context, commit bool) (batch.Producer, error) {
+	p := t.producer
+	o := txn.EndOptions{Commit: commit, TV2: true, Async: p.closed, Durability: p.o.Durability, Prepared: t.prepared}
+	for {
+		next, err := p.store.Transactions().End(ctx, p.o.TransactionalID, p.identity, o)
+		if !errors.Is(err, txn.ErrConcurrent) {
+			return next, err
+		}
+		if err := p.store.Transactions().Settle(ctx, p.o.TransactionalID); err != nil {
+			return next, err
+		}
+	}
+}
+
+// outcomeUnknown adds ErrOutcomeUnknown to an error that leaves the outcome of the transaction open.
+func outcomeUnknown(err error) error {
+	if errors.Is(err, ErrOutcomeUnknown) {
+		return err
+	}
+	return fmt.Errorf("%w: the transaction may be committed: %w", ErrOutcomeUnknown, err)
+}
+
+// fail ends the transaction, and makes the producer unusable after a fatal error.
+func (t *Txn) fail(ctx context.Context, err error) error {
+	t.done(ctx)
+	return t.producer.fail(err)
+}
+
+// done ends the transaction and clears its state.
+func (t *Txn) done(ctx context.Context) {
+	t.state = txnDone
+	t.endDeliveries(ctx)
+	outdated := false
+	for _, l := range t.producer.all() {
+		l.drop()
+		outdated = outdated || l.tenure.Load().Ending() != nil
+	}
+	t.producer.losses.endTransaction()
+	if outdated {
+		t.producer.followPartitions()
+	}
+}
+
+// PreparedID identifies a prepared transaction. It is a text of 32 hexadecimal digits that never
+// repeats, and "" means none.
+type PreparedID = txn.PreparedID
+
+// twoPhase is the state of a producer with ProducerOptions.TwoPhase.
+type twoPhase struct {
+	// Guarded by the producer's gate.
+	resolved bool       // no transaction is left that only Resolve can end
+	prepared PreparedID // of the last transaction, if its state is txnPrepared
+
+	// consumed has the partitions whose offsets or deliveries are in the last transaction, sorted. It is guarded by the
+	// gate if that is locked for writing, and otherwise by Producer.mu.
+	consumed []TopicPartition
+}
+
+// Prepare is the first phase of a two-phase commit. It sends the remaining records, makes the
+// transaction durable at DurabilityFsync, and returns its id. Store the id in the database, in the same
+// database transaction as the change. Then call Commit if the database has committed, and Abort if it
+// has not. If the program stops before that, Resolve of the next producer does it.
+//
+// A prepared transaction has no timeout, and neither Close nor a crash aborts it. Until it ends, it holds
+// back all readers at ReadCommitted of its partitions. Sending in it returns ErrPrepared. Calling Prepare
+// again returns the same id.
+//
+// After an error no id exists that the database could have, so Abort is always right. Errors:
+// ErrNotTwoPhase, and those of Commit. After ErrOutcomeUnknown, call Prepare again or Abort.
+//
+// Store the id of every prepared transaction that you commit. A transaction that does not involve the database
+// needs no Prepare. If the context of Commit or Abort ends before the decision of a prepared transaction, the
+// call continues for up to a second. If that is not enough, the next Begin or Close finishes it.
+//
+// A new producer fences the old one in the log, but not in the database. An old instance could therefore commit
+// its id after Resolve has aborted the transaction. Package sqltx prevents that for PostgreSQL and SQLite. With
+// any other database that has durable transactions and row locks, take the same steps yourself:
+//  1. At startup, create a producer with TwoPhase. In one SQL transaction, make this instance the owner of a
+//     row and read the id in that row. Commit, and call Producer.Resolve with the id. An empty id aborts the
+//     prepared transaction, so treat an empty row as the wrong database if Coordinator.Describe reports a
+//     LastCommitted.
+//  2. For each change, call Prepare. Store its id in the row only if this instance is still the owner, in the
+//     SQL transaction of the change. Commit that, and then call Commit.
+//  3. If the SQL commit returns an error, lock the row and read it. Call Commit if it has the new id, and Abort
+//     if it has the previous id. A read without the lock can miss a commit that is still in flight.
+func (t *Txn) Prepare(ctx context.Context) (PreparedID, error) {
+	p := t.producer
+	if !p.o.TwoPhase {
+		return "", ErrNotTwoPhase
+	}
+	if err := p.lock(ctx); err != nil {
+		return "", err
+	}
+	defer p.gate.Unlock()
+	if err := p.usable(nil); err != nil {
+		return "", err
+	}
+	switch t.followRequest(); {
+	case t.state == txnPrepared:
+		return p.twoPhase.prepared, nil
+	case t.state != txnPreparing:
+		if err := t.sendRest(ctx); err != nil {
+			return "", err
+		}
+	}
+	id, err := p.store.Transactions().Prepare(ctx, p.o.TransactionalID, p.identity, txn.PrepareOptions{Consumed: p.twoPhase.consumed})
+	switch {
+	case err == nil:
+		t.state, p.twoPhase.prepared = txnPrepared, id
+		t.request.Store(uint32(txnPrepared))
+	case errors.Is(err, ErrOutcomeUnknown):
+		t.state = txnPreparing
+	case txn.ClassOf(err) == txn.ClassFatal:
+		return "", t.fail(ctx, err)
+	default:
+		return "", err
+	}
+	t.prepared = true
+	p.touched.Store(true)
+	return id, err
+}
+
+// Resolve ends the transaction that the previous producer of the transactional id has left prepared.
+// A producer with TwoPhase must call it before its first Begin. stored is the id that the database has
+// committed last, or "" if it has none. Read it after NewProducer, and make sure that the previous
+// producer can no longer change it; package sqltx does both.
+//
+// Resolve commits the prepared transaction if it has this id, and aborts it if stored is the id of the
+// last committed one, or "". If there is no prepared transaction, it only checks the id. When it returns,
+// the outcome is durable and visible. It is safe to repeat.
+//
+// Resolve also ends a prepared transaction that Transact has left.
+//
+// Errors: ErrDiverged if the transaction that the database names was aborted, is unknown or has lost
+// records; nothing has changed then, and the text says how to continue. ErrNotTwoPhase, ErrTxnOpen,
+// txn.ErrProducerFenced, ErrClosed. After a retriable error or ErrOutcomeUnknown, call it again.
+func (p *Producer) Resolve(ctx context.Context, stored PreparedID) error {
+	if !p.o.TwoPhase {
+		return ErrNotTwoPhase
+	}
+	if err := p.lock(ctx); err != nil {
+		return err
+	}
+	defer p.gate.Unlock()
+	if err := p.usable(nil); err != nil {
+		return err
+	}
+	err := p.endLast(ctx)
+	left := err == ErrUnresolved
+	if err != nil && !left {
+		return err
+	}
+	if err := p.revive(ctx); err != nil {
+		return err
+	}
+	next, err := p.store.Transactions().Resolve(ctx, p.o.TransactionalID, p.identity, stored)
+	if left && !errors.Is(err, ErrDiverged) { // it may be decided, so only Resolve can continue
+		p.txn.done(ctx)
+		p.twoPhase.resolved = false
+	}
+	switch {
+	case errors.Is(err, txn.ErrProducerFenced):
+		return p.fail(err)
+	case err != nil:
+		return fmt.Errorf("resolve %q: %w", p.o.TransactionalID, err)
+	}
+	p.identity, p.twoPhase.resolved = next, true
+	return nil
+}
+
+// requestEnd records that the program wants a prepared transaction committed or aborted, unless it has
+// asked for the opposite before. It reports whether the transaction is prepared and will end in this way.
+func (t *Txn) requestEnd(state txnState) bool {
+	request := txnState(t.request.Load())
+	return request == state || request == txnPrepared && t.request.CompareAndSwap(uint32(txnPrepared), uint32(state))
+}
+
+// followRequest gives a prepared transaction the state that requestEnd has recorded. The caller holds the gate.
+func (t *Txn) followRequest() {
+	if t.state == txnPrepared {
+		t.state = txnState(t.request.Load())
+	}
+}
+
+// commitPrepared is Commit for a prepared transaction. That is committed in the end even after an error, so
+// the error must not invite the caller to repeat its change.
+func (t *Txn) commitPrepared(ctx context.Context) error {
+	err := t.patiently(ctx, t.commit)
+	if ClassOf(err) == ClassRetriable {
+		return outcomeUnknown(err)
+	}
+	return err
+}
+
+// patiently ends a prepared transaction. If ctx ends before the decision, it tries again for abortPatience.
+// Such a transaction has no timeout, so a canceled request would otherwise hold back readers until the next
+// one begins. The coordinator completes a decided one by itself.
+func (t *Txn) patiently(ctx context.Context, end func(context.Context) error) error {
+	err := end(ctx)
+	if ctx.Err() == nil || !errors.Is(err, ctx.Err()) || t.decided.Load() {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortPatience)
+	defer cancel()
+	return end(ctx)
+}
+
+// consume records the partitions of offsets that are sent in the transaction.
+func (p *Producer) consume(offsets []OffsetCommit) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for i := range offsets {
+		if at, found := slices.BinarySearchFunc(p.twoPhase.consumed, offsets[i].Partition, TopicPartition.Compare); !found {
+			p.twoPhase.consumed = slices.Insert(p.twoPhase.consumed, at, offsets[i].Partition)
+		}
+	}
+}
+
+// Errors for calls that a prepared transaction does not allow.
+var (
+	errSendPrepared  = fmt.Errorf("%w: nothing can be sent in it; commit or abort it", ErrPrepared)
+	errMaybePrepared = fmt.Errorf("%w, or may be: Prepare has failed; call it again, or abort", ErrPrepared)
+	errLeftPrepared  = fmt.Errorf("%w, and stays so because the database may have committed it: call Resolve with the id that the database has", ErrPrepared)
+)

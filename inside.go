@@ -1,0 +1,199 @@
+package oncelog
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"sync/atomic"
+
+	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/partition/quorum"
+	"github.com/oncelog/oncelog/internal/share"
+	"github.com/oncelog/oncelog/internal/store/catalog"
+	"github.com/oncelog/oncelog/internal/store/offsets"
+	"github.com/oncelog/oncelog/internal/store/topicconfig"
+	"github.com/oncelog/oncelog/log"
+)
+
+// storeInside has the operations of a store that only this module may call. owner.Inside returns it.
+type storeInside struct{ s *Store }
+
+type storeAccess = owner.Access[storeInside]
+
+func (in storeInside) Catalog() *catalog.Catalog  { return in.s.catalog }
+func (in storeInside) Offsets() *offsets.Store    { return in.s.groups.offsets }
+func (in storeInside) Shares() *share.Coordinator { return in.s.shares }
+
+// Log returns the log of a partition. If a damaged partition can be read in part, it returns the log together with
+// the error.
+func (in storeInside) Log(tp TopicPartition) (*log.Log, error) { return in.s.catalog.Partition(tp) }
+
+// FS returns the file system of the store, or nil if the store is read-only.
+func (in storeInside) FS() FS {
+	if in.s.options.ReadOnly {
+		return nil
+	}
+	return in.s.catalog.FS()
+}
+
+// InMemory reports whether the options have a MemFS, which the result of FS hides.
+func (in storeInside) InMemory() bool {
+	_, inMemory := in.s.options.FS.(*MemFS)
+	return inMemory
+}
+
+// CheckTopic returns the error for giving a configuration to an existing or new topic. It changes nothing.
+func (in storeInside) CheckTopic(name string, config TopicConfig) error {
+	c := catalog.TopicConfig(config)
+	return cmp.Or(in.s.checkTiered(name, &c), in.s.catalog.CheckConfig(name, c))
+}
+
+// TopicDefaults returns the defaults without a copy, or nil until Configure. They must not be modified.
+func (in storeInside) TopicDefaults() *topicconfig.Defaults { return in.s.defaults.Load() }
+
+// AwaitMore is the wait of Store.Fetch, for a caller that must hold no records meanwhile. It closes the results of a
+// fetch that has found too little, and returns when the next one may find enough, after WaitMax, or when ctx ends.
+func (in storeInside) AwaitMore(ctx context.Context, results []FetchResult, requests []FetchRequest, o FetchOptions) error {
+	s := in.s
+	s.waits.Add(1)
+	p := s.newPoller(len(results), o.WaitMax)
+	defer s.endPoller(p)
+	lacked, download := await(p.waits, results, &o), pendingOf(results)
+	closeAll(results)
+	_, _, err := p.sleep(ctx, s, requests, o.Isolation, lacked, download)
+	return err
+}
+
+// RunJob makes one attempt of a worker pool on the caller's goroutine, for simulators. The lock is not renewed.
+func (in storeInside) RunJob(ctx context.Context, o PoolOptions, producer *Producer, d *Delivery, handle func(*Txn) error) error {
+	p := &pool{store: in.s, queue: d.queue, o: o.withDefaults(),
+		logger: slog.New(slog.DiscardHandler), caller: ctx, working: ctx, finishing: ctx, interrupt: func() {}}
+	p.receiving, p.stop = context.WithCancel(ctx)
+	defer p.stop()
+	p.handle = func(_ context.Context, _ *Delivery, tx *Txn) error {
+		p.stop() // A pool that takes no more jobs does not pause after this one.
+		return handle(tx)
+	}
+	p.fail((&poolWorker{pool: p, producer: producer, attempts: ctx}).process(d))
+	return p.err
+}
+
+// HeldLog returns the log of a partition. Without a valid key, it returns ErrOwned.
+//
+// Deprecated: programs cannot get a key. Use Find.
+func (s *Store) HeldLog(k owner.Key, tp TopicPartition) (*log.Log, error) {
+	if !k.Fits() {
+		return nil, ErrOwned
+	}
+	return s.catalog.Partition(tp)
+}
+
+// queueInside has the operations of a queue that only simulators call.
+type queueInside struct{ q *Queue }
+
+type queueAccess = owner.Access[queueInside]
+
+// TryReceive is Queue.Receive for simulators. It returns nil instead of waiting for a record.
+func (in queueInside) TryReceive(ctx context.Context) (*Delivery, error) { return in.q.tryReceive(ctx) }
+
+// nodeStores has the stores of one cluster node. The first one follows, and Promote puts a
+// second one on the same catalog.
+type nodeStores struct {
+	first    *Store
+	leader   atomic.Pointer[Store]
+	defaults string // the property that first is configured with
+}
+
+// OpenHeld opens the directory of a cluster node. Without a valid key, it returns ErrOwned.
+//
+// Deprecated: only a store needs this. Programs cannot get a key, and use package cluster.
+func OpenHeld(k owner.Key, dir string, o Options, n catalog.Node) (*nodeStores, error) {
+	if !k.Fits() {
+		return nil, ErrOwned
+	}
+	return openNode(dir, o, n)
+}
+
+// openNode opens the directory of a cluster node.
+func openNode(dir string, o Options, n catalog.Node) (*nodeStores, error) {
+	s, err := open(dir, o, n)
+	if err != nil {
+		return nil, err
+	}
+	return &nodeStores{first: s, defaults: s.catalog.StoredProperty(defaultsProperty)}, nil
+}
+
+// Catalog returns the catalog of the stores.
+func (h *nodeStores) Catalog() *catalog.Catalog { return h.first.catalog }
+
+// First returns the store that openNode has opened.
+func (h *nodeStores) First() *Store { return h.first }
+
+// Promote returns the store of a leader, which starts as a store does after a crash: it completes
+// decided transactions, and configures the topics.
+func (h *nodeStores) Promote(ctx context.Context, term int32, q quorum.Quorum) (*Store, error) {
+	f := h.first
+	m := f.catalog.Member()
+	if err := m.Promote(ctx, term, q); err != nil {
+		return nil, err
+	}
+	s := &Store{options: f.options, catalog: f.catalog, files: f.files, now: f.now, clock: f.clock, tier: f.tier, producers: &openProducers{}}
+	s.storeAccess = owner.NewAccess(storeInside{s})
+	if err := s.start(ctx); err != nil {
+		m.Depose(err)
+		return nil, err
+	}
+	h.leader.Store(s)
+	m.Serve()
+	return s, nil
+}
+
+// Refresh makes the store of a follower use the defaults of topics that it has applied. One goroutine
+// at a time may call it.
+func (h *nodeStores) Refresh(ctx context.Context) error {
+	s := h.first
+	now := s.catalog.StoredProperty(defaultsProperty)
+	if now == h.defaults || s.options.Kafka == nil {
+		return nil
+	}
+	h.defaults = now
+	return s.configure(context.WithoutCancel(ctx), *s.options.Kafka)
+}
+
+// Work is Store.Work for the present role.
+func (h *nodeStores) Work(ctx context.Context) {
+	if s := h.leader.Load(); s != nil {
+		s.Work(ctx)
+	} else {
+		h.first.Work(ctx)
+	}
+}
+
+// Resigning is called before a leader hands its lead over, while it can still append. The records that its queues
+// hold then cost no delivery, and those that its producers hold are appended.
+func (h *nodeStores) Resigning(ctx context.Context) {
+	if s := h.leader.Load(); s != nil {
+		if err := s.stopProducers(ctx); err != nil && s.options.Logger != nil {
+			s.options.Logger.Warn("append the last records before the node hands its lead over", "error", err)
+		}
+		s.shares.Stop(ctx, ErrNotLeader, false)
+	}
+}
+
+// LastPoint returns the function that tries a last restore point after a term, or nil if the store has
+// written none in the background.
+func (h *nodeStores) LastPoint() func(context.Context) {
+	if s := h.leader.Load(); s != nil && s.writesLastPoint() {
+		return s.writeLastPoint
+	}
+	return nil
+}
+
+// Close closes the stores.
+func (h *nodeStores) Close(ctx context.Context) error {
+	if s := h.leader.Load(); s != nil {
+		h.first.stopWork(ctx)
+		return s.close(ctx)
+	}
+	return h.first.close(ctx)
+}
