@@ -11,6 +11,13 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/wait"
 )
 
+// lease is the state of the confirmations, over all roles.
+type lease struct {
+	started   time.Time     // when the broker started
+	confirmed moment        // when the last successful confirmation began
+	wanted    chan struct{} // has an element if a request waits for the next confirmation
+}
+
 // A node serves clients only while it has recent proof that it is up to date. Several times a second it
 // confirms with a majority that its role has everything that was acknowledged. A node that is cut off,
 // has a disk that hangs, or is behind gets no confirmation, so its lease expires without any of its
@@ -24,13 +31,6 @@ const (
 	// still run. A leader that is only cut off has answered them with an error before.
 	overdueTime = leaseTime + settleMax
 )
-
-// lease is the state of the confirmations, over all roles.
-type lease struct {
-	started   time.Time     // when the broker started
-	confirmed moment        // when the last successful confirmation began
-	wanted    chan struct{} // has an element if a request waits for the next confirmation
-}
 
 // moment is a time that goroutines share. The zero value is "never".
 type moment struct{ atomic.Pointer[time.Time] }

@@ -12,6 +12,14 @@ import (
 	"github.com/oncelog/oncelog/internal/cluster/node"
 )
 
+// view is a status of the node, as a broker needs it. It never changes.
+type view struct {
+	*node.Status
+	infos      []nodeInfo // of the members
+	lastLeader int32      // the newest leader that this node has known; -1: none
+	limits     nodeLimits // the lowest of the members, also of those that have stopped answering
+}
+
 // nodeInfo is what the brokers of a cluster know of each other.
 type nodeInfo struct {
 	Rack      string                  `json:"rack,omitempty"`
@@ -50,12 +58,16 @@ func (b *Broker) ownInfo() nodeInfo {
 	return info
 }
 
-// view is a status of the node, as a broker needs it. It never changes.
-type view struct {
-	*node.Status
-	infos      []nodeInfo // of the members
-	lastLeader int32      // the newest leader that this node has known; -1: none
-	limits     nodeLimits // the lowest of the members, also of those that have stopped answering
+// sharesNoName reports whether the listeners of a node are known, and none has a name that another node uses.
+func (n *nodeInfo) sharesNoName(other *nodeInfo) bool {
+	for _, own := range n.Listeners {
+		for _, l := range other.Listeners {
+			if l.Name == own.Name {
+				return false
+			}
+		}
+	}
+	return len(n.Listeners) > 0
 }
 
 // look returns the present view.
@@ -115,18 +127,6 @@ func (v *view) listener(i int, of listenerID) (nodeListener, bool) {
 func protocolOf(key string) string {
 	protocol, _, _ := strings.Cut(key, "-")
 	return protocol
-}
-
-// sharesNoName reports whether the listeners of a node are known, and none has a name that another node uses.
-func (n *nodeInfo) sharesNoName(other *nodeInfo) bool {
-	for _, own := range n.Listeners {
-		for _, l := range other.Listeners {
-			if l.Name == own.Name {
-				return false
-			}
-		}
-	}
-	return len(n.Listeners) > 0
 }
 
 // endpoint returns how the clients of a listener reach the member with an index.

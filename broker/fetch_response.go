@@ -2,6 +2,7 @@ package broker
 
 import (
 	"encoding/binary"
+	"errors"
 	"net"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -9,10 +10,6 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
-
-// copiedMax is the size up to which records are copied into the response. Larger ones go from
-// the memory of the store to the socket.
-const copiedMax = 4 << 10
 
 // fetchResponse is a response to Fetch whose records are in the memory of the store, or in its
 // mapped segments.
@@ -24,6 +21,10 @@ type fetchResponse struct {
 
 	elsewhere *refusal.Error // why the node has refused all partitions; nil: it serves
 }
+
+// copiedMax is the size up to which records are copied into the response. Larger ones go from
+// the memory of the store to the socket.
+const copiedMax = 4 << 10
 
 // release gives the memory of the records back.
 func (r *fetchResponse) release() {
@@ -65,6 +66,43 @@ func (r *fetchResponse) encodedBytes() (total int) {
 		}
 	}
 	return total
+}
+
+// encode returns the frame with the response: the bytes of appendResponse, with the large
+// records in place as every second piece. It appends the others to buf, which must not be empty
+// memory of another message while the result is in use.
+func (r *fetchResponse) encode(buf []byte, h header) (frame net.Buffers, kept []byte) {
+	version, flexible := r.Version, r.IsFlexible()
+	p := &pieces{buf: append(buf[:0], 0, 0, 0, 0)}
+	p.int32(h.correlation)
+	p.noTags(flexible)
+	p.int32(r.ThrottleMillis)
+	if version >= 7 {
+		p.int16(r.ErrorCode)
+		p.int32(r.SessionID)
+	}
+	p.length(len(r.Topics), flexible)
+	for i := range r.Topics {
+		t := &r.Topics[i]
+		if version >= fetchByID {
+			p.buf = append(p.buf, t.TopicID[:]...)
+		} else if flexible {
+			p.length(len(t.Topic), true)
+			p.buf = append(p.buf, t.Topic...)
+		} else {
+			p.int16(int16(len(t.Topic)))
+			p.buf = append(p.buf, t.Topic...)
+		}
+		p.length(len(t.Partitions), flexible)
+		for k := range t.Partitions {
+			p.partition(&t.Partitions[k], version, flexible)
+		}
+		p.noTags(flexible)
+	}
+	p.noTags(flexible)
+	p.cut()
+	binary.BigEndian.PutUint32(p.list[0], uint32(p.size-4))
+	return p.list, p.buf
 }
 
 // recordsOf returns the batches of a result. More than copiedMax bytes may be in a mapped segment,
@@ -133,43 +171,6 @@ func (p *pieces) records(b []byte, flexible bool) {
 	p.size += len(b)
 }
 
-// encode returns the frame with the response: the bytes of appendResponse, with the large
-// records in place as every second piece. It appends the others to buf, which must not be empty
-// memory of another message while the result is in use.
-func (r *fetchResponse) encode(buf []byte, h header) (frame net.Buffers, kept []byte) {
-	version, flexible := r.Version, r.IsFlexible()
-	p := &pieces{buf: append(buf[:0], 0, 0, 0, 0)}
-	p.int32(h.correlation)
-	p.noTags(flexible)
-	p.int32(r.ThrottleMillis)
-	if version >= 7 {
-		p.int16(r.ErrorCode)
-		p.int32(r.SessionID)
-	}
-	p.length(len(r.Topics), flexible)
-	for i := range r.Topics {
-		t := &r.Topics[i]
-		if version >= fetchByID {
-			p.buf = append(p.buf, t.TopicID[:]...)
-		} else if flexible {
-			p.length(len(t.Topic), true)
-			p.buf = append(p.buf, t.Topic...)
-		} else {
-			p.int16(int16(len(t.Topic)))
-			p.buf = append(p.buf, t.Topic...)
-		}
-		p.length(len(t.Partitions), flexible)
-		for k := range t.Partitions {
-			p.partition(&t.Partitions[k], version, flexible)
-		}
-		p.noTags(flexible)
-	}
-	p.noTags(flexible)
-	p.cut()
-	binary.BigEndian.PutUint32(p.list[0], uint32(p.size-4))
-	return p.list, p.buf
-}
-
 // partition adds the answer for one partition.
 func (p *pieces) partition(a *kmsg.FetchResponseTopicPartition, version int16, flexible bool) {
 	p.int32(a.Partition)
@@ -199,4 +200,75 @@ func (p *pieces) partition(a *kmsg.FetchResponseTopicPartition, version int16, f
 		p.int64(d.EndOffset)
 	}
 	p.noTags(flexible)
+}
+
+// sendFileMin is the size from which the records of a partition go from their file to the socket.
+// That spares their copy, and takes two system calls of its own.
+const sendFileMin = 192 << 10
+
+// largeRecords is the source of more than copiedMax bytes of records in a frame.
+type largeRecords struct {
+	*oncelog.Fetched
+	from int // the first of its bytes that the frame has
+}
+
+// writeFetch writes the frame of a response to Fetch or ShareFetch. A node of a cluster writes the last
+// byte only if the records were intact while the kernel copied them: when it opens its store again, it
+// cuts the segments and writes them anew.
+func (c *conn) writeFetch(frame net.Buffers, large []largeRecords, r interface{ intact() error }) error {
+	c.gathered.mu.Lock()
+	defer c.gathered.mu.Unlock()
+	defer c.endMessage()
+	var last net.Buffers
+	if c.broker.cluster != nil && len(large) > 0 {
+		end := &frame[len(frame)-1]
+		*end, last = (*end)[:len(*end)-1], net.Buffers{(*end)[len(*end)-1:]}
+	}
+	written := 0 // pieces of frame
+	for i, f := range large {
+		if records := 2*i + 1; len(frame[records]) >= sendFileMin && f.CanSendFile() { // encode puts fields before each
+			if err := c.writeParts(frame[written:records]); err != nil {
+				return err
+			}
+			sent, err := c.sendParts(f, len(frame[records]))
+			if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+				return err
+			}
+			frame[records], written = frame[records][sent:], records
+		}
+	}
+	if err := c.writeParts(frame[written:]); err != nil || last == nil {
+		return err
+	}
+	if err := r.intact(); err != nil {
+		return err
+	}
+	return c.writeParts(last)
+}
+
+// sendParts sends n bytes of records in parts, as writeParts does.
+func (c *conn) sendParts(f largeRecords, n int) (sent int, err error) {
+	for err == nil && sent < n {
+		var part int
+		if part, err = c.beginPart(); err == nil {
+			part, err = c.sendPart(f, sent, min(part, n-sent))
+			sent += part
+			c.broker.sent.Add(int64(part))
+		}
+	}
+	return sent, err
+}
+
+// sendPart sends n bytes of records from a position on. It returns errors.ErrUnsupported if the rest goes to the spool.
+func (c *conn) sendPart(f largeRecords, pos, n int) (sent int, err error) {
+	for err == nil && sent < n {
+		if c.out.spooling.Load() {
+			return sent, errors.ErrUnsupported
+		}
+		var more int
+		more, err = f.SendFile(c.socket, f.from+pos+sent, n-sent)
+		sent += more
+		err = c.out.afterWrite(int64(more), err)
+	}
+	return sent, err
 }

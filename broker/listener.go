@@ -2,11 +2,15 @@ package broker
 
 import (
 	"crypto/tls"
+	"crypto/x509"
+	"encoding/asn1"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/oncelog/oncelog"
@@ -61,6 +65,65 @@ const (
 	MechanismOAuthBearer = "OAUTHBEARER"
 )
 
+// validate returns an ErrInvalidOptions if the listener cannot work.
+func (o *Listener) validate() error {
+	if o.LoginMax < 0 || o.ConnectionsMax < 0 {
+		return fmt.Errorf("%w: LoginMax or ConnectionsMax of a listener is negative", oncelog.ErrInvalidOptions)
+	}
+	if len(o.Users) > 0 && !slices.ContainsFunc(o.SASL, func(m string) bool { return m != MechanismOAuthBearer }) {
+		return fmt.Errorf("%w: a listener has Users, and would not ask for their passwords: set SASL", oncelog.ErrInvalidOptions)
+	}
+	for _, m := range o.SASL {
+		if auth.NewMechanism(m, auth.Realm{}) == nil {
+			return fmt.Errorf("%w: there is no SASL mechanism %q, want PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER", oncelog.ErrInvalidOptions, m)
+		}
+	}
+	return o.validateOAuth()
+}
+
+// protocol returns Kafka's name for how connections are protected.
+func (o *Listener) protocol() string {
+	name := "PLAINTEXT"
+	if o.TLS != nil {
+		name = "SSL"
+	}
+	if len(o.SASL) > 0 {
+		name = "SASL_" + name
+	}
+	return name
+}
+
+// advertised returns the address that responses name for a broker. Its port is higher by some than
+// the one that Advertise has.
+func (o *Listener) advertised(listening net.Addr, higher int) (address, error) {
+	_, listeningPort, err := net.SplitHostPort(listening.String())
+	if err != nil {
+		return address{}, err
+	}
+	host, port := o.Advertise, listeningPort
+	if h, p, err := net.SplitHostPort(o.Advertise); err == nil && p != "" {
+		host, port = h, p
+	} else {
+		higher = 0
+		if err == nil {
+			host = h
+		}
+	}
+	if host == "" {
+		if host, _, err = net.SplitHostPort(o.Address); err != nil {
+			return address{}, err
+		}
+		if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
+			host = ""
+		}
+	}
+	number, err := strconv.ParseUint(port, 10, 16)
+	if err != nil {
+		return address{}, fmt.Errorf("%w: Advertise is %q, want a host, or a host and a port number", oncelog.ErrInvalidOptions, o.Advertise)
+	}
+	return address{host, int32(number) + int32(higher)}, nil
+}
+
 // listener is an open Listener, or one of several for virtual brokers: each has a port of its own,
 // because some clients know a broker by its address. All of them serve everything.
 type listener struct {
@@ -87,18 +150,6 @@ type address struct {
 }
 
 func (a address) String() string { return net.JoinHostPort(a.host, strconv.Itoa(int(a.port))) }
-
-// protocol returns Kafka's name for how connections are protected.
-func (o *Listener) protocol() string {
-	name := "PLAINTEXT"
-	if o.TLS != nil {
-		name = "SSL"
-	}
-	if len(o.SASL) > 0 {
-		name = "SASL_" + name
-	}
-	return name
-}
 
 // listen opens all listeners, or none.
 func listen(list []Listener, brokers int) (all []*listener, err error) {
@@ -168,49 +219,65 @@ func closeAll(all []*listener) error {
 	return errors.Join(errs...)
 }
 
-// validate returns an ErrInvalidOptions if the listener cannot work.
-func (o *Listener) validate() error {
-	if o.LoginMax < 0 || o.ConnectionsMax < 0 {
-		return fmt.Errorf("%w: LoginMax or ConnectionsMax of a listener is negative", oncelog.ErrInvalidOptions)
-	}
-	if len(o.Users) > 0 && !slices.ContainsFunc(o.SASL, func(m string) bool { return m != MechanismOAuthBearer }) {
-		return fmt.Errorf("%w: a listener has Users, and would not ask for their passwords: set SASL", oncelog.ErrInvalidOptions)
-	}
-	for _, m := range o.SASL {
-		if auth.NewMechanism(m, auth.Realm{}) == nil {
-			return fmt.Errorf("%w: there is no SASL mechanism %q, want PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER", oncelog.ErrInvalidOptions, m)
-		}
-	}
-	return o.validateOAuth()
+// attributeNames are the short names of attributes that RFC 2253 has. Others are written as
+// numbers.
+var attributeNames = map[string]string{
+	"2.5.4.3": "CN", "2.5.4.7": "L", "2.5.4.8": "ST", "2.5.4.10": "O", "2.5.4.11": "OU", "2.5.4.6": "C", "2.5.4.9": "STREET",
+	"0.9.2342.19200300.100.1.25": "DC", "0.9.2342.19200300.100.1.1": "UID",
 }
 
-// advertised returns the address that responses name for a broker. Its port is higher by some than
-// the one that Advertise has.
-func (o *Listener) advertised(listening net.Addr, higher int) (address, error) {
-	_, listeningPort, err := net.SplitHostPort(listening.String())
-	if err != nil {
-		return address{}, err
+type attribute struct {
+	Type  asn1.ObjectIdentifier
+	Value asn1.RawValue
+}
+
+// subjectOf returns the subject of a certificate as Kafka writes it in the name of a user, such as
+// CN=billing,OU=Accounts,O=Example (RFC 2253).
+func subjectOf(cert *x509.Certificate) string {
+	var names []asn1.RawValue
+	if _, err := asn1.Unmarshal(cert.RawSubject, &names); err != nil {
+		return cert.Subject.String()
 	}
-	host, port := o.Advertise, listeningPort
-	if h, p, err := net.SplitHostPort(o.Advertise); err == nil && p != "" {
-		host, port = h, p
-	} else {
-		higher = 0
-		if err == nil {
-			host = h
+	var parts []string
+	for _, name := range slices.Backward(names) {
+		var attributes []string
+		for rest := name.Bytes; len(rest) > 0; {
+			var a attribute
+			var err error
+			if rest, err = asn1.Unmarshal(rest, &a); err != nil {
+				return cert.Subject.String()
+			}
+			attributes = append(attributes, a.String())
+		}
+		parts = append(parts, strings.Join(attributes, "+"))
+	}
+	return strings.Join(parts, ",")
+}
+
+func (a *attribute) String() string {
+	name := attributeNames[a.Type.String()]
+	var text string
+	if _, err := asn1.Unmarshal(a.Value.FullBytes, &text); name == "" || err != nil {
+		return a.Type.String() + "=#" + hex.EncodeToString(a.Value.FullBytes)
+	}
+	first, last := len(text)-len(strings.TrimLeft(text, " ")), len(strings.TrimRight(text, " "))
+	var b strings.Builder
+	for i, r := range text {
+		if i < first || i >= last || strings.ContainsRune(`,=+<>#;"\`, r) {
+			b.WriteByte('\\')
+		}
+		b.WriteRune(r)
+	}
+	return name + "=" + b.String()
+}
+
+// userOf returns the user that has a verified certificate.
+func (o *Listener) userOf(cert *x509.Certificate) (user string, err error) {
+	user = subjectOf(cert)
+	if o.UserOf != nil && len(o.SASL) == 0 {
+		if user, err = o.UserOf(user); err != nil {
+			return "", fmt.Errorf("%w: %w", errMalformed, err)
 		}
 	}
-	if host == "" {
-		if host, _, err = net.SplitHostPort(o.Address); err != nil {
-			return address{}, err
-		}
-		if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
-			host = ""
-		}
-	}
-	number, err := strconv.ParseUint(port, 10, 16)
-	if err != nil {
-		return address{}, fmt.Errorf("%w: Advertise is %q, want a host, or a host and a port number", oncelog.ErrInvalidOptions, o.Advertise)
-	}
-	return address{host, int32(number) + int32(higher)}, nil
+	return "User:" + user, nil
 }

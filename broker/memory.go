@@ -1,8 +1,12 @@
 package broker
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"reflect"
+	"runtime"
+	"runtime/metrics"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -11,8 +15,102 @@ import (
 
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/fetchsession"
+	"github.com/oncelog/oncelog/broker/internal/memory"
 	"github.com/oncelog/oncelog/broker/internal/weight"
 )
+
+// budget is the memory of one request, in bytes.
+type budget struct {
+	ctx       context.Context // of the request; it ends a wait for memory
+	account   *memory.Account
+	claim     memory.Claim
+	weightMax int          // see Options.weightMax
+	charged   *atomic.Bool // of the connection; it is set when the request takes memory of the account
+
+	fields  int   // charged for the elements of the request, and their usual answers
+	built   int   // of the parts of the response that were passed to affords
+	paid    int   // charged for the response in addition to fields
+	refused error // why affords has failed
+
+	paused  int          // what claim held before call.pause; 0: the request has not paused
+	waiting memory.Claim // what it keeps meanwhile
+}
+
+// Take charges bytes to the request, and waits for them if necessary. The caller holds no lock. It
+// fails only if the connection has ended. It implements batch.Budget.
+func (b *budget) Take(bytes int) error {
+	err := b.reserve(bytes)
+	if err == nil {
+		collectFor(bytes)
+	}
+	return err
+}
+
+// takeWithin is Take with a limit on the wait, after which it returns context.DeadlineExceeded.
+func (b *budget) takeWithin(bytes int, wait time.Duration) error {
+	if !b.tryTake(bytes) {
+		ctx, cancel := context.WithTimeout(b.ctx, wait)
+		defer cancel()
+		if err := b.claim.Take(ctx, bytes); err != nil {
+			return err
+		}
+		b.charged.Store(true)
+	}
+	collectFor(bytes)
+	return nil
+}
+
+// reserve is Take for an upper bound that is rarely allocated, so it collects no garbage to make room.
+func (b *budget) reserve(bytes int) error {
+	if b.tryTake(bytes) {
+		return nil
+	}
+	err := b.claim.Take(b.ctx, bytes)
+	b.charged.Store(true)
+	return err
+}
+
+// tryTake charges bytes to the request if that needs no wait, and reports whether it did.
+func (b *budget) tryTake(bytes int) bool {
+	taken := b.claim.TryTake(bytes)
+	if b.claim.Charged() {
+		b.charged.Store(true)
+	}
+	return taken
+}
+
+// releaseTo gives back what was charged since the request held so many bytes.
+func (b *budget) releaseTo(held int) { b.claim.Release(b.claim.Held() - held) }
+
+// affords charges a part of the response, given by a pointer. A handler calls it for each element of
+// a request whose answer can be much larger than the element, because a request can repeat it. If
+// the result is false, the handler returns at once, and the request is refused.
+func (b *budget) affords(part any) bool {
+	if b.built += weight.Of(part); b.refused == nil && b.built > b.weightMax {
+		b.refused = b.tooHeavy()
+	}
+	if b.refused == nil {
+		b.refused = b.payResponse(b.built)
+	}
+	return b.refused == nil
+}
+
+// payResponse raises what is charged for the response to so many bytes.
+func (b *budget) payResponse(bytes int) error {
+	if bytes <= b.paid {
+		return nil
+	}
+	if err := b.Take(bytes - b.paid); err != nil {
+		return err
+	}
+	b.paid = bytes
+	return nil
+}
+
+func (b *budget) tooHeavy() error {
+	return fmt.Errorf("%w: more than %d MiB; name fewer topics, partitions or groups in one request, "+
+		"or raise queued.max.request.bytes", errTooHeavy, b.weightMax>>20)
+}
 
 // Limits of the memory of a request, in bytes.
 const (
@@ -75,6 +173,81 @@ func (e *expectation) learn(bytes int) {
 	if next != old {
 		e.bytes.Store(int64(next))
 	}
+}
+
+// collectLeast is the size below which collectFor does not even look at the heap.
+const collectLeast = 4 << 20
+
+// collectFor collects garbage if an allocation of so many bytes would exceed Go's memory limit. The runtime itself
+// allocates first and collects afterwards, so two large requests in a row would take the memory of both.
+//
+// It acts only for an eighth of the limit or more. The runtime copes with less, and the cost of a collection stays in
+// proportion to the request.
+func collectFor(bytes int) {
+	if bytes < collectLeast {
+		return
+	}
+	samples := []metrics.Sample{{Name: "/gc/gomemlimit:bytes"}, {Name: "/memory/classes/total:bytes"},
+		{Name: "/memory/classes/heap/released:bytes"}, {Name: "/memory/classes/heap/free:bytes"}}
+	for range 2 { // a sync.Pool keeps its buffers through one collection
+		metrics.Read(samples)
+		limit, used := samples[0].Value.Uint64(), samples[1].Value.Uint64()-samples[2].Value.Uint64()-samples[3].Value.Uint64()
+		if uint64(bytes) < limit/8 || used+uint64(bytes) <= limit {
+			return
+		}
+		runtime.GC()
+	}
+}
+
+// A request is charged for its whole response in advance, but most fetches of idle consumers only wait. So such a
+// request pauses: it drops what it can build again, and gives its charge back. The rest is charged to an account of
+// its own, together with the sessions, so that idle consumers never delay other requests.
+//
+// If that account is full, the request is answered at once. Its client would then ask all the time, so the connection
+// rests after the response. The next request stays in the kernel meanwhile.
+
+// restMax is the longest rest of a connection. It is the default wait of Kafka's consumers.
+const restMax = 500 * time.Millisecond
+
+var errWaitsMemory = errors.New("waiting fetches use all the memory that they may, so this one is answered early; " +
+	"raise the memory limit or queued.max.request.bytes")
+
+// pause reports whether a request that keeps so many bytes may wait. If so, it gives the request's charge back, and
+// the caller must call resume after the wait. waitMillis is how long the client has asked to wait.
+func (c *call) pause(bytes int, waitMillis int32) bool {
+	b := &c.memory
+	if !b.claim.Charged() {
+		return true
+	}
+	b.waiting = c.waitMemory.Claim(0)
+	if !b.waiting.TryTake(bytes) {
+		c.refusedLog.Warn(c.client.socket.RemoteAddr(), errWaitsMemory)
+		c.rest = min(milliseconds(waitMillis), restMax)
+		return false
+	}
+	b.paused = b.claim.Held()
+	b.claim.Close()
+	return true
+}
+
+// resume charges a request again after pause, and waits for the memory if necessary.
+func (c *call) resume() {
+	b := &c.memory
+	if b.paused == 0 {
+		return
+	}
+	b.claim.Renew()
+	_ = b.reserve(b.paused) // if it fails, the connection has ended
+	b.paused = 0
+	b.waiting.Close()
+}
+
+// rest sends what is left of the responses, and then delays the next request.
+func (c *conn) rest(r *role, d time.Duration) {
+	c.closeAfter(c.finishWriting())
+	ctx, cancel := r.untilStop(c.ctx)
+	defer cancel()
+	sleep(ctx, d)
 }
 
 // Times of reclaim.

@@ -10,10 +10,6 @@ import (
 	"github.com/oncelog/oncelog/internal/store/topicconfig"
 )
 
-// repeatedMax limits the replicas that a partition gets by repeating brokers, so that a huge replication factor
-// does not determine the size of responses.
-const repeatedMax = 16
-
 // placement decides which brokers clients see as the replicas of a topic. It does not affect where data is stored:
 // virtual brokers share one copy, and every node of a cluster has every partition.
 type placement struct {
@@ -24,6 +20,10 @@ type placement struct {
 	leader    int32 // of a cluster, or -1
 	repeats   bool  // a factor above the number of brokers names brokers several times
 }
+
+// repeatedMax limits the replicas that a partition gets by repeating brokers, so that a huge replication factor
+// does not determine the size of responses.
+const repeatedMax = 16
 
 // placement combines what is stored for a topic with the present brokers.
 func (r *role) placement(stored topicconfig.Placement) placement {

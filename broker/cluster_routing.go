@@ -10,15 +10,6 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
-// How long requests wait.
-const (
-	// settleMax is counted from the loss of a leader. Most elections are shorter, and a client that
-	// is answered after one goes straight to the right node.
-	settleMax  = 2 * time.Second
-	readyMax   = 5 * time.Second // for a node that has no store of the cluster yet
-	confirmMax = 3 * time.Second
-)
-
 // routing is the state of one request at a node of a cluster.
 type routing struct {
 	cluster *clustered
@@ -30,6 +21,15 @@ type routing struct {
 	closes   bool           // the connection is closed after the response
 	admitted bool           // the request is counted in conn.admitted
 }
+
+// How long requests wait.
+const (
+	// settleMax is counted from the loss of a leader. Most elections are shorter, and a client that
+	// is answered after one goes straight to the right node.
+	settleMax  = 2 * time.Second
+	readyMax   = 5 * time.Second // for a node that has no store of the cluster yet
+	confirmMax = 3 * time.Second
+)
 
 // checkLeadership is the second check of a request: whether this node may answer it. If not, it returns the
 // leader's response, a refusal that sends the client to another node, or a reply that closes the connection.
@@ -240,4 +240,61 @@ func (r *role) confirm() bool {
 	ctx, cancel := context.WithTimeout(r.ending, confirmMax)
 	defer cancel()
 	return r.cluster.node.Confirm(ctx) == nil && r.ending.Err() == nil
+}
+
+// place is where in a cluster a request is answered.
+type place uint8
+
+const (
+	atAny         place = iota // on the node that has it
+	atPartition                // on the leader; the others name it
+	atCoordinator              // on the leader; the client asks for it again
+	atEach                     // a list that clients collect from all nodes; that of a follower is empty
+	atLeader                   // on the leader; the others forward it
+)
+
+// route says how a node of a cluster treats the requests of an API.
+type route struct {
+	place place
+	// elsewhere is the code of a node that cannot answer. Clients try again after it.
+	elsewhere int16
+	// confirms is set for reads that must have all that was acknowledged before, and for changes
+	// that succeed without a write if they find nothing to do.
+	confirms bool
+	// clusterOnly is set for an API that a single broker does not have.
+	clusterOnly bool
+}
+
+var (
+	toPartition     = route{place: atPartition, elsewhere: errorcode.NotLeaderOrFollower}
+	fromPartition   = route{place: atPartition, elsewhere: errorcode.NotLeaderOrFollower, confirms: true}
+	toCoordinator   = route{place: atCoordinator, elsewhere: errorcode.NotCoordinator}
+	fromCoordinator = route{place: atCoordinator, elsewhere: errorcode.NotCoordinator, confirms: true}
+	fromEach        = route{place: atEach, elsewhere: errorcode.CoordinatorLoadInProgress, confirms: true}
+	toController    = route{place: atLeader, elsewhere: errorcode.NotController, confirms: true}
+	fromController  = route{place: atLeader, elsewhere: errorcode.RequestTimedOut, confirms: true}
+	forMetadata     = route{place: atLeader, elsewhere: errorcode.LeaderNotAvailable}
+	forCoordinator  = route{place: atLeader, elsewhere: errorcode.CoordinatorNotAvailable}
+	forProducerID   = route{place: atLeader, elsewhere: errorcode.CoordinatorLoadInProgress}
+	ofNode          = route{place: atAny}
+	ofUsers         = route{place: atAny, confirms: true} // it depends on what is stored
+	ofCluster       = route{place: atAny, confirms: true, clusterOnly: true}
+)
+
+// router declares which node answers the requests of an API. It is a route or a routeFunc.
+type router interface {
+	routeOf(kmsg.Request) route
+}
+
+func (r route) routeOf(kmsg.Request) route { return r }
+
+// routeFunc chooses the route by the content of a request. The leader accepts all such APIs from other nodes.
+type routeFunc func(kmsg.Request) route
+
+func (f routeFunc) routeOf(req kmsg.Request) route { return f(req) }
+
+// isForwarded reports whether a follower may forward requests of an API to the leader.
+func (a *api) isForwarded() bool {
+	how, fixed := a.leadership.(route)
+	return !fixed || how.place == atLeader
 }

@@ -2,11 +2,34 @@ package broker
 
 import (
 	"bufio"
+	"io"
 	"net"
+	"syscall"
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
 )
+
+func TestQuickWriter_DoesNotOvertakeTheSpool(t *testing.T) {
+	b := withOrders(t, Options{}, 1)
+	client, server := connected(t)
+	c := newConn(b, b.listeners[0], server)
+	defer c.out.discard()
+	c.out.spooling.Store(true)
+	if _, err := c.out.Write([]byte("spooled, ")); err != nil {
+		t.Fatal(err)
+	}
+	c.gathered.frames = gatherBuffers.Get()
+	c.gathered.frames.SetString("gathered")
+	if err := c.finishWriting(); err != nil {
+		t.Fatal(err)
+	}
+	c.linger(-1)
+	c.close()
+	if got, err := io.ReadAll(client); string(got) != "spooled, gathered" || err != nil {
+		t.Errorf("the client receives %q, %v", got, err)
+	}
+}
 
 // TestGather_NextRequestIsInTheSocket: a request counts as arrived although it exceeds the buffer.
 func TestGather_NextRequestIsInTheSocket(t *testing.T) {
@@ -59,4 +82,28 @@ func connected(t *testing.T) (client, server net.Conn) {
 		t.Fatal(err)
 	}
 	return client, server
+}
+
+func TestConn_SocketBuffers(t *testing.T) {
+	const size = 50 << 10
+	b := limited(t, Options{SocketBufferBytes: size})
+	if err := client(t, b).Ping(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	checked := 0
+	b.eachConn(func(c *conn) {
+		err := c.socket.Control(func(fd uintptr) {
+			for _, option := range []int{syscall.SO_RCVBUF, syscall.SO_SNDBUF} {
+				if got, err := syscall.GetsockoptInt(int(fd), syscall.SOL_SOCKET, option); err != nil || got != 2*size { // see socket(7)
+					t.Errorf("option %d is %d, %v, want %d", option, got, err, 2*size)
+				}
+			}
+		})
+		if err == nil {
+			checked++
+		}
+	})
+	if checked == 0 {
+		t.Error("the broker has no connection")
+	}
 }

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -19,6 +21,35 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/internal/store/kraft"
 )
+
+// QuotaOptions says how much a client may use at once under its quota. The quotas themselves are set with
+// AlterClientQuotas, and stored. The zero value has Kafka's defaults.
+type QuotaOptions struct {
+	// Windows and WindowSize are quota.window.num and quota.window.size.seconds; 0: 11, and 1 s. A client that
+	// has stayed below its quota may use the quota of Windows-1 windows at once. WindowSize is also the longest
+	// throttle time for request time and for connections.
+	Windows    int
+	WindowSize time.Duration
+	// ControllerWindows and ControllerWindowSize are controller.quota.window.num and
+	// controller.quota.window.size.seconds; 0: 11, and 1 s. A client may create or delete the partitions of all
+	// these windows at once.
+	ControllerWindows    int
+	ControllerWindowSize time.Duration
+}
+
+func (o QuotaOptions) validate() error {
+	if o.Windows < 0 || o.WindowSize < 0 || o.ControllerWindows < 0 || o.ControllerWindowSize < 0 {
+		return fmt.Errorf("%w: Quotas is %+v, want 0 (the default) or more in each field", oncelog.ErrInvalidOptions, o)
+	}
+	return nil
+}
+
+func (o QuotaOptions) newMeter() *quota.Meter {
+	const windows, size = 11, time.Second
+	return quota.NewMeter(
+		quota.Windows{Count: cmp.Or(o.Windows, windows), Size: cmp.Or(o.WindowSize, size)},
+		quota.Windows{Count: cmp.Or(o.ControllerWindows, windows), Size: cmp.Or(o.ControllerWindowSize, size)})
+}
 
 // quotasProperty has the quotas, as a list of quota.Setting. Releases without quotas keep and replicate it unread.
 const quotasProperty = "client.quotas"
@@ -139,4 +170,49 @@ func (s *storedQuotas) takeOver(ctx context.Context, logger *slog.Logger) error 
 		return err
 	}
 	return s.store.SetProperty(ctx, kraft.QuotasProperty, "")
+}
+
+// QuotaMetrics count how one kind of quota has throttled all clients together.
+type QuotaMetrics struct {
+	Quota    string        // Kafka's name, as in "producer_byte_rate"
+	Count    int64         // of throttled requests, or connections
+	Duration time.Duration // of their throttle times together
+}
+
+func (b *Broker) quotaMetrics() (list []QuotaMetrics) {
+	for kind, total := range b.throttling.meter.Totals() {
+		list = append(list, QuotaMetrics{quota.Kind(kind).String(), total.Count, total.Duration})
+	}
+	return list
+}
+
+// ThrottledClient is a group of clients that share one quota, and were throttled. A name that is very long or not
+// UTF-8 is shortened, and ends with a hash.
+type ThrottledClient struct {
+	Quota    string // as in QuotaMetrics
+	User     string // without "User:"; "": the quota does not depend on the user
+	ClientID string // "": the quota does not depend on the client id, or the clients send none
+	IP       string // only for connection_creation_rate
+	// Others is set if the broker tracks too many names. The further client ids of User then share this quota,
+	// or without a User all further users or addresses.
+	Others bool
+
+	Limit float64 // the value of the quota
+	Rate  float64 // the recent use, in the same unit
+	// Count and Duration are as in QuotaMetrics. They start again at 0 after the clients were idle.
+	Count    int64
+	Duration time.Duration
+	Until    time.Time // when the latest throttle time ends
+}
+
+// Throttled returns the clients that this broker has throttled in the last 5 minutes. It returns at most 100,
+// those with the longest Duration first.
+func (b *Broker) Throttled() (list []ThrottledClient) {
+	for _, t := range b.throttling.meter.Throttled(time.Now()) {
+		list = append(list, ThrottledClient{
+			Quota: t.Kind.String(), User: t.User, ClientID: t.ClientID, IP: t.IP, Others: t.Others,
+			Limit: t.Limit, Rate: t.Rate, Count: t.Count, Duration: t.Duration, Until: t.Until,
+		})
+	}
+	return list
 }
