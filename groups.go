@@ -457,6 +457,3 @@ func (g *Groups) relocate(ctx context.Context) error {
 	}
 	return nil
 }
-
-// The types below are defined in package storage, which other packages share. Their comments
-// repeat the fields.

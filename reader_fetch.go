@@ -409,8 +409,8 @@ func (r *Reader) closeView() {
 	}
 }
 
-// This file keeps a reader of a Topic up to date with that topic's partitions. Each fetch compares one channel to
-// find out whether the store's partitions have changed, and a waiting fetch also waits for that channel.
+// The next functions keep a reader of a Topic up to date with that topic's partitions. Each fetch compares one channel
+// to find out whether the store's partitions have changed, and a waiting fetch also waits for that channel.
 
 // newSource returns a source that is not yet one of the reader's.
 func (r *Reader) newSource(tp TopicPartition) *source {

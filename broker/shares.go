@@ -84,7 +84,7 @@ func (r *role) createDeadLetterTopic(ctx context.Context, topic string) error {
 	return nil
 }
 
-// This file has the rules that the requests of a share group's members have in common.
+// The next functions have the rules that the requests of a share group's members have in common.
 
 // shareMemberIDMax is the length of a UUID in its longest form, which Kafka takes as the limit of a member id.
 const shareMemberIDMax = 36
