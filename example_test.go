@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/log/bucket"
+	"github.com/oncelog/oncelog/txn"
 )
 
 // recordsOf builds a batch of records without keys.
@@ -775,4 +776,96 @@ func ExampleStore_RunPool() {
 	// bill for apples, attempt 1
 	// bill for plums, attempt 1
 	// bill for pears, attempt 2
+}
+
+// withOrders returns a store in memory with the topic orders. A store opens its coordinator itself.
+func withOrders(ctx context.Context) *oncelog.Store {
+	store, err := oncelog.Open("data", oncelog.Options{FS: oncelog.NewMemFS()})
+	check(err)
+	check(store.CreateTopic(ctx, "orders", oncelog.TopicConfig{}))
+	return store
+}
+
+// sendOrder appends the first batch of a transaction to orders, as the Produce handler of a broker does.
+// That adds the partition to the transaction.
+func sendOrder(ctx context.Context, store *oncelog.Store, id string, p batch.Producer, value string) {
+	var w batch.Builder
+	w.Reset(nil, batch.BuilderOptions{Producer: p, LeaderEpoch: batch.None, Transactional: true})
+	w.Add(time.Now().UnixMilli(), nil, []byte(value))
+	b, err := w.Finish()
+	check(err)
+	_, err = store.Append(ctx, oncelog.TopicPartition{Topic: "orders"}, b, oncelog.AppendOptions{TransactionalID: id})
+	check(err)
+}
+
+// A producer aborts one transaction and commits another. Each end gives it a new epoch.
+func ExampleStore_Transactions_end() {
+	ctx := context.Background()
+	store := withOrders(ctx)
+	defer store.Close(ctx)
+	coordinator := store.Transactions()
+
+	producer, err := coordinator.InitProducerID(ctx, "shop", txn.InitOptions{})
+	check(err)
+	sendOrder(ctx, store, "shop", producer, "pears")
+	producer, err = coordinator.End(ctx, "shop", producer, txn.EndOptions{Commit: false, TV2: true})
+	check(err)
+	sendOrder(ctx, store, "shop", producer, "apples")
+	producer, err = coordinator.End(ctx, "shop", producer, txn.EndOptions{Commit: true, TV2: true})
+	check(err)
+	fmt.Println("the next transaction has epoch", producer.Epoch)
+
+	reader, err := store.NewReader(oncelog.ReaderOptions{Topic: "orders", Isolation: oncelog.ReadCommitted})
+	check(err)
+	defer reader.Close()
+	for record, err := range reader.Records(ctx) {
+		check(err)
+		fmt.Printf("committed: %s\n", record.Value)
+	}
+	// Output:
+	// the next transaction has epoch 2
+	// committed: apples
+}
+
+// A new producer fences the previous one with the same transactional id, and aborts its transaction.
+func ExampleStore_Transactions_fence() {
+	ctx := context.Background()
+	store := withOrders(ctx)
+	defer store.Close(ctx)
+	coordinator := store.Transactions()
+
+	previous, err := coordinator.InitProducerID(ctx, "shop", txn.InitOptions{})
+	check(err)
+	sendOrder(ctx, store, "shop", previous, "pears")
+
+	_, err = coordinator.InitProducerID(ctx, "shop", txn.InitOptions{Wait: true})
+	check(err)
+	_, err = coordinator.End(ctx, "shop", previous, txn.EndOptions{Commit: true, TV2: true})
+	fmt.Println("fenced:", errors.Is(err, txn.ErrProducerFenced))
+	fmt.Println("class:", txn.ClassOf(err))
+	// Output:
+	// fenced: true
+	// class: fatal
+}
+
+// An operator finds an ongoing transaction that holds up consumers, and aborts it.
+func ExampleStore_Transactions_list() {
+	ctx := context.Background()
+	store := withOrders(ctx)
+	defer store.Close(ctx)
+	coordinator := store.Transactions()
+
+	producer, err := coordinator.InitProducerID(ctx, "shop", txn.InitOptions{})
+	check(err)
+	sendOrder(ctx, store, "shop", producer, "pears")
+
+	ongoing := txn.Filter{States: []txn.State{txn.Ongoing}}
+	for _, d := range coordinator.List(ongoing) {
+		fmt.Println(d.TransactionalID, "is writing to", d.Partitions)
+		check(coordinator.Abort(ctx, d.TransactionalID))
+	}
+	fmt.Println("ongoing:", len(coordinator.List(ongoing)))
+	// Output:
+	// shop is writing to [orders-0]
+	// ongoing: 0
 }

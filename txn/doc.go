@@ -3,8 +3,8 @@
 // the transaction log, which is the topic __transaction_state in Kafka's format.
 //
 // Use this package to build a broker, or to inspect and end transactions as an operator. A store has a
-// coordinator, which oncelog.Store.Transactions returns. A program that only writes transactions uses
-// oncelog.Producer instead.
+// coordinator, which [github.com/oncelog/oncelog.Store.Transactions] returns. The examples of that method
+// show how to use it. A program that only writes transactions uses oncelog.Producer instead.
 //
 // A transactional id goes through these states:
 //

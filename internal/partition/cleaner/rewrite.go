@@ -10,8 +10,8 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/segment"
 )
 
-// segmentBytesMax is the size of the largest segment: positions in it have 32 bits.
-var segmentBytesMax int64 = math.MaxInt32
+// SegmentBytesMax is the size of the largest segment: positions in it have 32 bits. Only tests change it.
+var SegmentBytesMax int64 = math.MaxInt32
 
 // groupEnd returns the end of the group that begins with the i-th of the first n segments. A group
 // has as many segments as would fit into one if nothing were removed.
@@ -172,7 +172,7 @@ func (g *group) create(base int64) error {
 
 // write appends a batch. Horizons and other compression can make the result larger than its sources.
 func (g *group) write(b batch.Batch) error {
-	if c := g.cleaned[len(g.cleaned)-1]; c.Size() > 0 && c.Size()+int64(len(b)) > segmentBytesMax {
+	if c := g.cleaned[len(g.cleaned)-1]; c.Size() > 0 && c.Size()+int64(len(b)) > SegmentBytesMax {
 		if err := g.create(c.Next()); err != nil {
 			return err
 		}
