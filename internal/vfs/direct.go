@@ -19,23 +19,12 @@ func OverwritesInPlace(fsys FS, dir string) bool {
 // hasDirect reports whether the file system of dir is known to overwrite blocks in place, and to keep
 // its cache coherent with direct writes.
 func hasDirect(fsys FS, dir string) bool {
-	if SimulatedDirectBytes(fsys) > 0 {
+	if TuningOf(fsys).simulatesDirect {
 		return true
 	}
 	p, err := fsys.Place(dir)
 	return machineHasDirect && err == nil && (p.Name == "ext4" || p.Name == "xfs")
 }
-
-// SimulatedDirectBytes returns what Mem.SetDirect has set for the Mem behind fsys, or 0.
-func SimulatedDirectBytes(fsys FS) int64 {
-	if s, ok := fsys.(simulator); ok {
-		return s.SimulatedDirectBytes()
-	}
-	return 0
-}
-
-// SimulatedDirectBytes implements the function SimulatedDirectBytes.
-func (r *Retry) SimulatedDirectBytes() int64 { return SimulatedDirectBytes(r.FS) }
 
 // OpenDirect opens a file for writes that bypass the page cache. They must be aligned to DirectAlign,
 // and they are durable only after a sync of the file, by any descriptor. No other write to the file may

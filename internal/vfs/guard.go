@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"sync"
 )
@@ -192,6 +193,10 @@ type guardedFile struct {
 	overlaps bool // see Overlap
 	released sync.Once
 }
+
+// SyncErrorsReachAll reports whether a failed write-back fails the next sync of every descriptor that
+// was open at the time. Otherwise only one of several concurrent syncs of a file may get the error.
+const SyncErrorsReachAll = runtime.GOOS == "linux"
 
 // Overlap lets the syncs of a newly opened file of a Guard return without waiting for other ones. The
 // descriptor must be used for one write and its sync at a time. Other syncs of the file may run meanwhile only if

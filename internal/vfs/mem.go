@@ -28,9 +28,7 @@ type Mem struct {
 	clock func() time.Time
 	place Place
 
-	directBytes int64 // see SetDirect
-	slow        bool  // see SetSlow
-	cutBytes    int64 // see SetCut
+	tuning Tuning
 
 	windows map[cuttable]*content // the open ones, with their files; nil before SetWindows
 }
@@ -116,7 +114,7 @@ func (s *space) give(n int) { s.used -= n }
 
 // cloneLocked returns a Mem with a cloned tree of m.
 func (m *Mem) cloneLocked(root *node) *Mem {
-	c := &Mem{root: root, clock: m.clock, place: m.place, directBytes: m.directBytes, slow: m.slow, cutBytes: m.cutBytes}
+	c := &Mem{root: root, clock: m.clock, place: m.place, tuning: m.tuning}
 	if m.windows != nil {
 		c.windows = map[cuttable]*content{}
 	}

@@ -8,22 +8,7 @@ import (
 // A Mem models direct writes as a disk with a volatile cache shows them. They must be aligned to
 // sectors. Reads see them at once, but until the next sync a power loss keeps any subset of their
 // sectors. Unlike other writes they are not in the page cache, so reads no longer see what a failed
-// sync has lost of them.
-
-// SetDirect makes OpenDirect work, also in clones, and sets the size from which a journal on this
-// file system writes bytes once. 0, the default, disables direct writes and leaves the journal its own size.
-func (m *Mem) SetDirect(bytes int64) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.directBytes = bytes
-}
-
-// SimulatedDirectBytes implements the function SimulatedDirectBytes.
-func (m *Mem) SimulatedDirectBytes() int64 {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	return m.directBytes
-}
+// sync has lost of them. SetTuning enables them.
 
 // writeDirect is writeAt for a file that was opened for direct writes.
 func (c *content) writeDirect(s *space, p []byte, pos int64) (n int, err error) {

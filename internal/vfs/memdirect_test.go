@@ -12,7 +12,7 @@ func TestMem_DirectWrites(t *testing.T) {
 	if OpenDirect(m, "f") != nil {
 		t.Fatal("a Mem has direct I/O by default")
 	}
-	m.SetDirect(1)
+	m.SetTuning(Tuning{PortionBytes: 1}) // for direct writes
 	f := OpenDirect(m, "f")
 	stage := TakeStage()
 	defer stage.Release()

@@ -24,7 +24,7 @@ type FullFS interface {
 	linker
 	lender
 	allSyncer
-	simulator
+	tuner
 }
 
 // FullFile is a file with all optional methods that a wrapper passes on.
@@ -161,9 +161,7 @@ type (
 	}
 )
 
-// simulator is a Mem that makes tests take the paths for other disks. Its absence costs only their coverage.
-type simulator interface {
-	SimulatedDirectBytes() int64
-	SimulatedCutBytes() int64
-	SimulatesSlowDisk() bool
+// tuner is a file system that makes tests take rare paths. Its absence costs only their coverage.
+type tuner interface {
+	Tuning() Tuning
 }

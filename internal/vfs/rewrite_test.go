@@ -47,7 +47,7 @@ func TestRewrite(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			mem, content := afterFailedSync(t, sectionBytes+3*pageSize+100)
 			if c.direct {
-				mem.SetDirect(1)
+				mem.SetTuning(Tuning{PortionBytes: 1}) // for direct writes
 			}
 			if c.mapped {
 				mapFile(t, reopen(t, mem, "f"), int64(len(content)), false)
@@ -93,7 +93,7 @@ func TestDropStale(t *testing.T) {
 	for _, mapped := range []bool{false, true} {
 		mem, content := afterFailedSync(t, 4*pageSize)
 		if mapped {
-			mem.SetDirect(1)
+			mem.SetTuning(Tuning{PortionBytes: 1}) // for direct writes
 			mapFile(t, reopen(t, mem, "f"), int64(len(content)), false)
 		}
 		f := reopen(t, mem, "f")

@@ -46,14 +46,8 @@ func (w Wrapper) CanSyncAll(dir string) bool { return CanSyncAll(w.FS, dir) }
 // SyncAll implements the function SyncAll.
 func (w Wrapper) SyncAll(dirs []string) error { return SyncAll(w.FS, dirs) }
 
-// SimulatedDirectBytes implements the function SimulatedDirectBytes.
-func (w Wrapper) SimulatedDirectBytes() int64 { return SimulatedDirectBytes(w.FS) }
-
-// SimulatedCutBytes implements the function SimulatedCutBytes.
-func (w Wrapper) SimulatedCutBytes() int64 { return SimulatedCutBytes(w.FS) }
-
-// SimulatesSlowDisk implements the function SimulatesSlowDisk.
-func (w Wrapper) SimulatesSlowDisk() bool { return SimulatesSlowDisk(w.FS) }
+// Tuning implements the function TuningOf.
+func (w Wrapper) Tuning() Tuning { return TuningOf(w.FS) }
 
 // FileWrapper is the same for a file, with the methods of FullFile. The wrapper must keep the bytes at
 // their positions.

@@ -5,10 +5,7 @@
 // disk. It therefore pays only if flushes are slow, and only as long as the disk serves them in parallel.
 package overlap
 
-import (
-	"sync/atomic"
-	"time"
-)
+import "time"
 
 const (
 	// DepthMax is the largest number of flushes in flight.
@@ -31,15 +28,10 @@ const (
 	halvingsMax = 3
 )
 
-var forced atomic.Bool
-
-// Force makes every Gate of the process allow DepthMax flushes, or ends that. It is for tests.
-func Force(on bool) { forced.Store(on) }
-
 // Gate derives the depth from the times of recent flushes. The zero value allows one flush at a time
 // until it has seen enough of them. A Gate is not safe for concurrent use.
 type Gate struct {
-	// Always makes this Gate allow DepthMax flushes. It is for simulations.
+	// Always makes this Gate allow DepthMax flushes. It is for tests.
 	Always bool
 
 	base     time.Duration // the time of a flush that waits for no other; 0 if it is not known
@@ -113,15 +105,13 @@ func (g *Gate) decide() {
 	}
 }
 
-func (g *Gate) isForced() bool { return g.Always || forced.Load() }
-
 // IsSlow reports whether the recent flushes were so slow that overlapping them pays.
 func (g *Gate) IsSlow() bool { return g.base >= slow }
 
 // Depth returns the number of flushes that may be in flight.
 func (g *Gate) Depth() int {
 	switch {
-	case g.isForced():
+	case g.Always:
 		return DepthMax
 	case g.base < slow:
 		return 1
@@ -133,7 +123,7 @@ func (g *Gate) Depth() int {
 // inFlight flushes have not ended. Without it, a burst of appends would use up the depth with tiny
 // flushes, and the rest of the burst would wait for a whole flush.
 func (g *Gate) Gap(inFlight int) time.Duration {
-	if depth := g.Depth(); 2*inFlight >= depth && !g.isForced() {
+	if depth := g.Depth(); 2*inFlight >= depth && !g.Always {
 		return g.base / time.Duration(depth)
 	}
 	return 0

@@ -48,7 +48,7 @@ func newLoop(n *Node) (*loop, error) {
 	now := n.tasks.now()
 	l := &loop{Node: n, started: now, now: now, shares: map[*pb.Entry]*raftlog.Share{},
 		contacts: contacts{byAddress: map[string]*contact{}}, trust: trust{}, report: newReport(n.o.listed(), n.dir.DeletingSettings(), now)}
-	l.flushes.gate.Always = vfs.SimulatesSlowDisk(n.dir.FS())
+	l.flushes.gate.Always = vfs.TuningOf(n.dir.FS()).Overlap
 	state, lost, err := readState(n.dir)
 	if err != nil {
 		return nil, err

@@ -134,7 +134,7 @@ func (m *flightModel) plan() faultfs.Plan {
 func checkOverlappingWrites(t *testing.T) error {
 	for seed := range uint64(60) {
 		m, mem := &flightModel{rng: rand.New(rand.NewPCG(seed, 2)), term: 3}, vfs.NewMem()
-		mem.SetDirect(int64(seed % 2))
+		mem.SetTuning(vfs.Tuning{PortionBytes: int64(seed % 2)}) // for direct writes
 		prepareAndBegin(t, newLog(mem, dir, 4*fileBytes))
 		for range 10 {
 			fsys := faultfs.New(mem, faultfs.Plan{})

@@ -160,7 +160,7 @@ const dirName = "data"
 
 func (n *node) use(mem *vfs.Mem) {
 	mem.SetClock(n.options.Now)
-	mem.SetSlow(n.cluster.overlaps)
+	mem.SetTuning(vfs.Tuning{Overlap: n.cluster.overlaps})
 	n.mem, n.faults, n.dir, n.Replica = mem, faultfs.New(mem, faultfs.Plan{}), nil, nil
 	n.options.FS = n.faults
 }

@@ -48,7 +48,7 @@ func TestFailedSync_Segment(t *testing.T) {
 						mem = mem.KillClone()
 					}
 					if mapped { // as by another process that reads the directory
-						mem.SetDirect(1 << 30)
+						mem.SetTuning(vfs.Tuning{PortionBytes: 1 << 30}) // for direct writes
 						mapWhole(t, mem, dataDir+"/a-0/00000000000000000000.log")
 					}
 					if way != "reopen" {

@@ -22,7 +22,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/oncelog/oncelog/cluster"
-	"github.com/oncelog/oncelog/internal/basics/overlap"
 )
 
 var (
@@ -59,7 +58,6 @@ func TestMain(m *testing.M) {
 		os.Exit(m.Run())
 	}
 	setBug(*bug)
-	overlap.Force(os.Getenv("TEST_OVERLAP") == "1") // as the program does
 	if err := runEmbedded(&site{dir: *dir}, *asNode); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(2)

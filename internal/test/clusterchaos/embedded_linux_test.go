@@ -17,6 +17,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/cluster"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // embedded is a node in a program of its own. Beside Kafka's clients it serves requests in JSON, with
@@ -62,10 +63,11 @@ func runEmbedded(s *site, node int) error {
 	if err != nil {
 		return err
 	}
+	fsys := vfs.Tuned(vfs.Machine(), vfs.Tuning{Overlap: os.Getenv("TEST_OVERLAP") == "1"}) // as the program does
 	b, err := broker.Start(s.data(node), broker.Options{
 		Listeners: []broker.Listener{{Address: address(portClients, node)}, {Address: address(portLogin, node), SASL: []string{broker.MechanismPlain}}},
 		Access:    broker.AccessOptions{Enforce: true, SuperUsers: []string{"User:ANONYMOUS"}},
-		Store:     oncelog.Options{Logger: slog.Default(), Now: now, RetentionInterval: time.Second, Compaction: oncelog.CompactionOptions{Interval: time.Second}},
+		Store:     oncelog.Options{FS: fsys, Logger: slog.Default(), Now: now, RetentionInterval: time.Second, Compaction: oncelog.CompactionOptions{Interval: time.Second}},
 		Cluster:   o, Rack: rack(node),
 	})
 	if err != nil {

@@ -234,8 +234,7 @@ func (w *world) boot(m *machine) *process {
 func (w *world) tryBoot(m *machine) (*process, error) {
 	w.note("start node %d", m.number)
 	p := &process{machine: m, w: w, greeting: map[string]bool{}}
-	m.files.SetSlow(w.overlaps)
-	m.files.SetCut(w.cutBytes)
+	m.files.SetTuning(vfs.Tuning{Overlap: w.overlaps, CutBytes: w.cutBytes})
 	p.disk = rig.NewDisk(m.files, w.rng, p.wallTime)
 	p.disk.Before = p.beforeOperation
 	p.disk.Died = func(faultfs.Op) { p.died() }

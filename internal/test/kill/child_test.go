@@ -16,9 +16,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/basics/overlap"
 	"github.com/oncelog/oncelog/internal/basics/owner"
-	"github.com/oncelog/oncelog/internal/partition/wal/journal"
 	"github.com/oncelog/oncelog/internal/test/plant"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -55,9 +53,7 @@ type childOptions struct {
 	MemoryBytes, JournalBytes, TailBytes int64
 	CheckpointBytes, BacklogBytesMax     int64
 	OpenSegmentsMax                      int
-	PortionBytes                         int64        // for journal.ForcePortionBytes, in a child only
-	Overlap                              bool         // for overlap.Force, in a child only
-	CutBytes                             int64        // for journal.ForceCutBytes, in a child only
+	Tuning                               vfs.Tuning   // applies in a child only
 	Wrapping                             rig.Wrapping // of the file system
 	Bulk                                 bool         // the child also appends bulk data, and all its topics have fsync durability
 }
@@ -72,9 +68,7 @@ func drawOptions(random *rand.Rand) childOptions {
 		return o
 	}
 	o.MemoryBytes, o.JournalBytes, o.TailBytes = pick(littleMemory, 0), pick(64<<10, 256<<10, 1<<20, 0), pick(256<<10, 1<<20, 0)
-	seed := random.Uint64()
-	o.PortionBytes, o.Overlap = rig.PortionBytes(seed), rig.Overlaps(seed)
-	o.CutBytes = rig.CutBytes(seed)
+	o.Tuning = rig.Tuning(random.Uint64())
 	return o
 }
 
@@ -182,8 +176,7 @@ func (c *child) run(ctx context.Context) error {
 		c.last[stream{s.Writer, s.At}] = stored{s.N, s.Base}
 	}
 	fmt.Println(saysOpening)
-	c.Options.force()
-	o := c.Options.store()
+	o := c.Options.tune(c.Options.store())
 	if c.Moment == afterHang {
 		o.FS = faultfs.New(o.FS, faultfs.Plan{Hook: c.progress.hook})
 	}
@@ -339,12 +332,11 @@ func (c *child) deleteAll(ctx context.Context, at int) error {
 	}
 }
 
-// force applies the options that hold for the whole process of a child.
-func (o childOptions) force() {
-	journal.ForcePortionBytes(o.PortionBytes)
-	journal.ForceCutBytes(o.CutBytes)
-	overlap.Force(o.Overlap)
-	if o.CutBytes > 0 {
+// tune adds the tuning to the options of a child's store, and gives the process the cores that it needs.
+func (o childOptions) tune(store oncelog.Options) oncelog.Options {
+	if o.Tuning.CutBytes > 0 {
 		runtime.GOMAXPROCS(rig.ManyCores)
 	}
+	store.FS = vfs.Tuned(store.FS, o.Tuning)
+	return store
 }

@@ -84,7 +84,7 @@ func (m moment) options(random *rand.Rand) childOptions {
 	case afterWaits:
 		o.Direct, o.MemoryBytes, o.JournalBytes = false, littleMemory, max(o.JournalBytes, 1<<20)
 	case afterPortions: // from the default size on, unless the flag decides
-		o.Direct, o.MemoryBytes, o.JournalBytes, o.PortionBytes = false, 0, 0, rig.PortionBytes(0)
+		o.Direct, o.MemoryBytes, o.JournalBytes, o.Tuning.PortionBytes = false, 0, 0, rig.PortionBytes(0)
 	case afterHang: // no append may wait for memory or a checkpoint
 		o.Direct, o.MemoryBytes, o.JournalBytes, o.BacklogBytesMax = false, 0, 0, 0
 	}

@@ -41,8 +41,7 @@ func runPipeline(ctx context.Context, encoded []byte) error {
 		return err
 	}
 	fmt.Println(saysOpening)
-	o.Options.force()
-	store, err := oncelog.Open(o.Dir, o.Options.over(options))
+	store, err := oncelog.Open(o.Dir, o.Options.tune(o.Options.over(options)))
 	if err != nil {
 		return err
 	}

@@ -64,9 +64,7 @@ type disk struct {
 
 func newDisk(seed uint64) *disk {
 	mem := vfs.NewMem()
-	mem.SetDirect(rig.PortionBytes(seed))
-	mem.SetSlow(rig.Overlaps(seed))
-	mem.SetCut(rig.CutBytes(seed))
+	mem.SetTuning(rig.Tuning(seed))
 	d := &disk{}
 	d.fs = faultfs.New(mem, faultfs.Plan{Hook: d.before})
 	return d

@@ -180,9 +180,7 @@ func (h *history) setUp() {
 		h.workers = append(h.workers, &worker{id: fmt.Sprint("w", i), twoPhase: h.chance(0.35)})
 	}
 	mem := vfs.NewMem()
-	mem.SetDirect(rig.PortionBytes(h.seed))
-	mem.SetSlow(rig.Overlaps(h.seed))
-	mem.SetCut(rig.CutBytes(h.seed))
+	mem.SetTuning(rig.Tuning(h.seed))
 	h.newDisk(mem)
 	h.tracef("level %v, direct %v, input %v, output %v, queue %+v", h.options.Durability, h.options.Direct, in.Durability, out.Durability, h.queueOptions)
 }

@@ -1,6 +1,15 @@
 package rig
 
-import "flag"
+import (
+	"flag"
+
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+// Tuning returns the rare paths of the journal that a seed's store takes. It draws no random number.
+func Tuning(seed uint64) vfs.Tuning {
+	return vfs.Tuning{PortionBytes: PortionBytes(seed), CutBytes: CutBytes(seed), Overlap: Overlaps(seed)}
+}
 
 // The values of the flags of OverlapFlag.
 var alwaysOverlap, alwaysManyCores bool

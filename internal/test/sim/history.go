@@ -135,9 +135,7 @@ func newHistory(seed uint64, keep bool) *history {
 // use applies the setup of the history.
 func (h *history) use(s setup) {
 	h.setup, h.topics, h.bare = s, nil, s.bare
-	h.disk.Mem.SetDirect(s.shareBytes)
-	h.disk.Mem.SetSlow(s.overlaps)
-	h.disk.Mem.SetCut(s.cutBytes)
+	h.disk.Mem.SetTuning(vfs.Tuning{PortionBytes: s.shareBytes, Overlap: s.overlaps, CutBytes: s.cutBytes})
 	h.open = storeOpener(s)
 	if s.bare {
 		h.openBare()

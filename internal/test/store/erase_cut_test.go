@@ -65,7 +65,7 @@ func openInterrupted(t *testing.T, mem *vfs.Mem, fail func(faultfs.Op) error) *i
 // newInterrupted returns a store that writes every share once, with one record in topic t.
 func newInterrupted(t *testing.T, cleanup oncelog.Cleanup) *interrupted {
 	mem := vfs.NewMem()
-	mem.SetDirect(1 << 10)
+	mem.SetTuning(vfs.Tuning{PortionBytes: 1 << 10})
 	s := openInterrupted(t, mem, nil)
 	s.must(s.CreateTopic(t.Context(), "t", oncelog.TopicConfig{Cleanup: cleanup, SegmentBytes: 1 << 20}))
 	s.put(batch.Plain, "first")

@@ -46,7 +46,7 @@ func openShop(t *testing.T, mem *vfs.Mem, dir string, o oncelog.Options) *shop {
 // newShop returns a shop that has made one sale, and its producer.
 func newShop(t *testing.T, slow bool, o oncelog.Options) (*shop, *oncelog.Producer) {
 	mem := vfs.NewMem()
-	mem.SetSlow(slow)
+	mem.SetTuning(vfs.Tuning{Overlap: slow})
 	s := openShop(t, mem, "data", o)
 	for _, tp := range []oncelog.TopicPartition{shopOrders, shopBills, shopScratch} {
 		check(s.CreateTopic(t.Context(), tp.Topic, oncelog.TopicConfig{}))

@@ -15,7 +15,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/measure/stats"
-	"github.com/oncelog/oncelog/internal/partition/wal/journal"
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
@@ -47,13 +47,12 @@ func BenchmarkOverlapGain(b *testing.B) {
 // woken at once, as on many cores.
 func BenchmarkWakingInStepsGain(b *testing.B) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
-	defer journal.ForceCutBytes(0)
 	compareRounds(b, func(inSteps bool) appendRound {
-		journal.ForceCutBytes(1 << 30) // No backlog is that large.
-		if inSteps {
-			journal.ForceCutBytes(0)
+		var o oncelog.Options
+		if !inSteps {
+			o.FS = vfs.Tuned(vfs.Machine(), vfs.Tuning{CutBytes: 1 << 30}) // No backlog is that large.
 		}
-		return openForRound(b, b.TempDir(), oncelog.Options{})(1024, 0)
+		return openForRound(b, b.TempDir(), o)(1024, 0)
 	})
 }
 

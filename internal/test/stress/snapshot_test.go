@@ -23,7 +23,7 @@ func (r *run) snapshot(store *oncelog.Store) error {
 			r.fail(err)
 		}
 	}()
-	backup, err := oncelog.Open(dir, oncelog.Options{FS: r.fs, MemoryBytes: 2 << 20, JournalBytes: 1 << 20, TailBytes: 256 << 10})
+	backup, err := oncelog.Open(dir, oncelog.Options{FS: r.tuned, MemoryBytes: 2 << 20, JournalBytes: 1 << 20, TailBytes: 256 << 10})
 	if err != nil {
 		return fmt.Errorf("open a copy: %v", err)
 	}

@@ -15,8 +15,6 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/basics/overlap"
-	"github.com/oncelog/oncelog/internal/partition/wal/journal"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -41,9 +39,8 @@ func init() {
 // machineCores is the number of processors with which the tests have started.
 var machineCores = runtime.GOMAXPROCS(0)
 
-// forceCores makes the next store run as on many cores, unless cutBytes is 0.
+// forceCores gives the process many cores, unless cutBytes is 0.
 func forceCores(cutBytes int64) {
-	journal.ForceCutBytes(cutBytes)
 	if cutBytes > 0 {
 		runtime.GOMAXPROCS(rig.ManyCores)
 	} else {
@@ -51,15 +48,8 @@ func forceCores(cutBytes int64) {
 	}
 }
 
-// restoreDefaults undoes what the stores of a test have set for the whole process.
-func restoreDefaults() {
-	journal.ForcePortionBytes(0)
-	overlap.Force(false)
-	forceCores(0)
-}
-
 func TestStress(t *testing.T) {
-	defer restoreDefaults()
+	defer forceCores(0)
 	t.Run("memory", func(t *testing.T) { stress(t, vfs.NewMem(), "data", *duration) })
 	t.Run("disk", func(t *testing.T) { stress(t, vfs.Machine(), t.TempDir(), *duration) })
 }
@@ -69,7 +59,7 @@ func TestFallbacks(t *testing.T) {
 	if *fallbackTime == 0 {
 		t.Skip("set -stress.fallbacks, or run make stress-fallbacks")
 	}
-	defer restoreDefaults()
+	defer forceCores(0)
 	defer vfs.ForceMissing()
 	without := func(name string, features ...vfs.Feature) {
 		t.Run(name, func(t *testing.T) {
@@ -94,6 +84,7 @@ func stress(t *testing.T, fs vfs.FS, dir string, d time.Duration) {
 // run is a stress test on one directory.
 type run struct {
 	fs    *faultfs.FS
+	tuned vfs.FS   // fs, with the tuning of the open store
 	mem   *vfs.Mem // below fs; nil on disk
 	dir   string
 	watch *watch
@@ -193,25 +184,30 @@ func (r *run) summary() string {
 	return fmt.Sprintf("%d pauses, done: %v", r.pauses, r.done)
 }
 
+// tune sets the rare paths that the next store and its copies take.
+func (r *run) tune(tuning vfs.Tuning) {
+	forceCores(tuning.CutBytes)
+	if r.mem != nil {
+		r.mem.SetTuning(tuning)
+		r.tuned = r.fs
+	} else {
+		r.tuned = vfs.Tuned(r.fs, tuning)
+	}
+}
+
 // open opens the store with small limits, so that operations have to wait for space.
 func (r *run) open(maintenance time.Duration) *oncelog.Store {
 	a := r.watch.join("Open")
 	defer r.watch.leave(a)
 	a.begin()
+	r.tune(rig.Tuning(rand.Uint64()))
 	o := oncelog.Options{
-		FS: r.fs, SegmentBytes: segmentBytes, MemoryBytes: 2 << 20, JournalBytes: 1 << 20, TailBytes: 256 << 10,
+		FS: r.tuned, SegmentBytes: segmentBytes, MemoryBytes: 2 << 20, JournalBytes: 1 << 20, TailBytes: 256 << 10,
 		CheckpointInterval: maintenance, RetentionInterval: 50 * maintenance, CheckpointBytes: 1 << 20,
 		Compaction: oncelog.CompactionOptions{Interval: 500 * maintenance, MapBytes: 1 << 10},
 	}
 	if rand.IntN(4) == 0 { // Large batches go through the write buffer only if it is large too.
 		o.MemoryBytes, o.JournalBytes = 16<<20, 16<<20
-	}
-	overlap.Force(rig.Overlaps(rand.Uint64()))
-	forceCores(rig.CutBytes(rand.Uint64()))
-	if portion := rig.PortionBytes(rand.Uint64()); r.mem != nil {
-		r.mem.SetDirect(portion)
-	} else {
-		journal.ForcePortionBytes(portion)
 	}
 	store, err := oncelog.Open(r.dir, o)
 	if err != nil {

@@ -171,9 +171,7 @@ func (h *history) setUp() {
 	h.addServices()
 	h.addBucket()
 	mem := vfs.NewMem()
-	mem.SetDirect(rig.PortionBytes(h.seed))
-	mem.SetSlow(rig.Overlaps(h.seed))
-	mem.SetCut(rig.CutBytes(h.seed))
+	mem.SetTuning(rig.Tuning(h.seed))
 	h.newDisk(mem)
 	h.tracef("levels %v, partitions %v", h.levels, h.partitions)
 }

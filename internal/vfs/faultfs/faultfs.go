@@ -222,11 +222,5 @@ func (f *FS) Holder(name string) string { return vfs.Holder(f.inner, name) }
 // Chmod implements vfs.Chmod. It never fails by a plan.
 func (f *FS) Chmod(name string, mode fs.FileMode) error { return vfs.Chmod(f.inner, name, mode) }
 
-// SimulatedDirectBytes returns that of the inner file system.
-func (f *FS) SimulatedDirectBytes() int64 { return vfs.SimulatedDirectBytes(f.inner) }
-
-// SimulatedCutBytes returns that of the inner file system.
-func (f *FS) SimulatedCutBytes() int64 { return vfs.SimulatedCutBytes(f.inner) }
-
-// SimulatesSlowDisk returns that of the inner file system.
-func (f *FS) SimulatesSlowDisk() bool { return vfs.SimulatesSlowDisk(f.inner) }
+// Tuning returns that of the inner file system.
+func (f *FS) Tuning() vfs.Tuning { return vfs.TuningOf(f.inner) }

@@ -113,21 +113,15 @@ func (s *spy) Borrow(string) (io.Closer, error) { return nil, s.record("Borrow")
 func (s *spy) Borrowed(string) bool             { return s.record("Borrowed") == nil }
 func (s *spy) CanSyncAll(string) bool           { return s.record("CanSyncAll") == nil }
 func (s *spy) SyncAll([]string) error           { return s.record("SyncAll") }
-func (s *spy) SimulatesSlowDisk() bool          { return s.record("SimulatesSlowDisk") == nil }
 
 func (s *spy) Space(string) (free, total int64) {
 	_ = s.record("Space")
 	return -1, -1
 }
 
-func (s *spy) SimulatedDirectBytes() int64 {
-	_ = s.record("SimulatedDirectBytes")
-	return 0
-}
-
-func (s *spy) SimulatedCutBytes() int64 {
-	_ = s.record("SimulatedCutBytes")
-	return 0
+func (s *spy) Tuning() vfs.Tuning {
+	_ = s.record("Tuning")
+	return vfs.Tuning{}
 }
 
 // spyFile is a file of a spy.

@@ -22,6 +22,8 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/bucketurl"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/basics/invariant"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // NewCommand returns the command serve.
@@ -189,6 +191,10 @@ func (s *serving) start(ctx context.Context, dir string) (*broker.Broker, error)
 	}
 	if err := s.listenForNodes(); err != nil {
 		return nil, err
+	}
+	// "make cluster-chaos OVERLAP=1" sets the variable, so that flushes overlap on any disk. A release ignores it.
+	if invariant.Enabled && !s.memory && os.Getenv("TEST_OVERLAP") == "1" {
+		s.options.Store.FS = vfs.Tuned(vfs.Machine(), vfs.Tuning{Overlap: true})
 	}
 	return broker.Start(dir, s.options)
 }

@@ -2,7 +2,6 @@ package journal
 
 import (
 	"cmp"
-	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/basics/overlap"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -15,17 +14,9 @@ import (
 // cutBytesDefault is the size at which a run is full.
 const cutBytesDefault = 128 << 10
 
-// cutBytesForced replaces cutBytesDefault if it is not 0.
-var cutBytesForced atomic.Int64
-
-// ForceCutBytes makes the journals that the process starts from now on work as on a server with many cores, with
-// runs that are full at n bytes. 0 restores the default. It is for tests.
-func ForceCutBytes(n int64) { cutBytesForced.Store(n) }
-
 // followCores sets manyCores and cutBytes. Writes through the page cache exclude each other, so only tests cut the
-// backlog of a file without direct writes.
-func (j *Journal) followCores() {
-	forced := cmp.Or(vfs.SimulatedCutBytes(j.o.FS), cutBytesForced.Load())
+// backlog of a file without direct writes. The argument is vfs.Tuning.CutBytes.
+func (j *Journal) followCores(forced int64) {
 	j.manyCores = forced > 0 || (j.o.ManyCores && !j.o.Manual)
 	switch {
 	case !j.HasFile():

@@ -28,8 +28,7 @@ func cutting(t *testing.T, test func(*testing.T, *airfield)) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		a := &airfield{t: t, mem: vfs.NewMem()}
-		a.mem.SetCut(testCut)
-		a.mem.SetDirect(1 << 30)
+		a.mem.SetTuning(vfs.Tuning{CutBytes: testCut, PortionBytes: 1 << 30})
 		a.j = started(t, Options{FS: faultfs.New(a.mem, faultfs.Plan{Hook: a.hook}), Delay: never})
 		a.log, a.holding = join(t, a.j, 1, 100), true
 		t.Cleanup(a.letGo)
@@ -87,7 +86,7 @@ func TestCut_FollowsCores(t *testing.T) {
 	} {
 		mem := vfs.NewMem()
 		if c.direct {
-			mem.SetDirect(1 << 30)
+			mem.SetTuning(vfs.Tuning{PortionBytes: 1 << 30}) // for direct writes
 		}
 		j := started(t, Options{FS: mem, ManyCores: c.many, Manual: c.manual, Bytes: 8 << 20, Delay: never})
 		l := join(t, j, 1, 1+(512<<10)/waitingBatch)
@@ -113,7 +112,7 @@ func TestCut_EndsWithDirectWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const backlog = (512 << 10) / waitingBatch
 		a := &airfield{t: t, mem: vfs.NewMem()}
-		a.mem.SetDirect(1 << 30)
+		a.mem.SetTuning(vfs.Tuning{PortionBytes: 1 << 30}) // for direct writes
 		j := started(t, Options{FS: faultfs.New(a.mem, faultfs.Plan{Hook: a.hook}), ManyCores: true, Bytes: 8 << 20, Delay: never})
 		l := join(t, j, 1, 1+2*backlog)
 		synctest.Wait() // the filler ends
@@ -264,7 +263,7 @@ func (m *lockWatcher) Wake() {
 func TestWake_AfterUnlockOnManyCores(t *testing.T) {
 	for cut, want := range map[int64]bool{0: false, testCut: true} {
 		mem := vfs.NewMem()
-		mem.SetCut(cut)
+		mem.SetTuning(vfs.Tuning{CutBytes: cut})
 		j := started(t, Options{FS: mem, Manual: true})
 		m := &lockWatcher{waitingLog: waitingLog{t: t, j: j, memory: make([]byte, waitingBatch)}}
 		m.handle = j.Join([16]byte{}, 0, m)
@@ -300,7 +299,7 @@ func TestWake_BeforeWaitingForLaterRun(t *testing.T) {
 func TestCut_ResumesAfterSlowPeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem := vfs.NewMem()
-		mem.SetCut(cutBytesDefault)
+		mem.SetTuning(vfs.Tuning{CutBytes: cutBytesDefault})
 		var flush atomic.Int64
 		fsys := faultfs.New(mem, faultfs.Plan{Hook: func(op faultfs.Op) error {
 			if op.Kind == faultfs.Sync {
@@ -340,7 +339,7 @@ func TestCut_NoAllocation(t *testing.T) {
 		t.Skip("the race detector allocates, and runs overlap only on Linux")
 	}
 	mem := vfs.NewMem()
-	mem.SetCut(testCut)
+	mem.SetTuning(vfs.Tuning{CutBytes: testCut})
 	j := started(t, Options{FS: mem, Delay: never})
 	m := &plain{memory: make([]byte, 2<<20)}
 	m.handle = j.Join([16]byte{}, 0, m)

@@ -39,7 +39,7 @@ func overlapping(t *testing.T, commits bool, test func(*testing.T, *airfield)) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				a := &airfield{t: t, mem: vfs.NewMem()}
-				a.mem.SetSlow(true)
+				a.mem.SetTuning(vfs.Tuning{Overlap: true})
 				o := Options{FS: faultfs.New(a.mem, faultfs.Plan{Hook: a.hook})}
 				if commit {
 					o.Commit = func(Run) func() error { return a.hold }

@@ -27,8 +27,7 @@ func TestRandomHistories(t *testing.T) {
 func history(t *testing.T, seed uint64) {
 	r := seeded(seed)
 	mem := vfs.NewMem()
-	mem.SetSlow(seed%2 == 1)
-	mem.SetCut([...]int64{0, 1, 2000}[seed%3])
+	mem.SetTuning(vfs.Tuning{Overlap: seed%2 == 1, CutBytes: [...]int64{0, 1, 2000}[seed%3]})
 	fsys := faultfs.New(mem, faultfs.Plan{})
 	o := Options{FS: fsys, Dir: ".", Bytes: BytesMin + r.Int64N(5)*32<<10, Manual: true}
 	var past *world // the session before, while Start replaces it

@@ -131,10 +131,11 @@ func Start(o Options) (*Journal, error) {
 		defer j.release()
 		j.flushOne()
 	}
+	tuning := vfs.TuningOf(o.FS)
 	if j.HasFile() {
-		j.portions = portions{bytesMin: portionBytes(o.FS, o.Dir), serial: o.Manual}
+		j.portions = portions{bytesMin: portionBytes(o.FS, o.Dir, tuning), serial: o.Manual}
 	}
-	j.flights.gate.Always = vfs.SimulatesSlowDisk(o.FS)
+	j.flights.gate.Always = tuning.Overlap
 	j.enter(int(h.first))
 	if h.write > 1 {
 		j.erasure.inherit(&h)
@@ -152,7 +153,7 @@ func Start(o Options) (*Journal, error) {
 			j.writer.direct = vfs.OpenDirect(o.FS, filepath.Join(o.Dir, Name))
 		}
 	}
-	j.followCores()
+	j.followCores(tuning.CutBytes)
 	if !o.Manual {
 		j.delay, j.paced = time.NewTimer(o.Delay), time.NewTimer(o.Delay)
 		j.workers.Go(j.work)

@@ -37,20 +37,13 @@ const (
 	portionLoweredDivisor = 4
 )
 
-// portionBytesForced replaces portionBytesDefault if it is not 0.
-var portionBytesForced atomic.Int64
-
-// ForcePortionBytes sets the size of a large portion for the journals that the process starts from now on. 0 restores
-// the default. It is for tests.
-func ForcePortionBytes(n int64) { portionBytesForced.Store(n) }
-
 // portionBytes returns the size from which a portion is written once in a directory, or 0 for never. Recovery writes
 // such bytes again. On a file system that copies on write, that would need more space than is reserved for it.
-func portionBytes(fsys vfs.FS, dir string) int64 {
+func portionBytes(fsys vfs.FS, dir string, tuning vfs.Tuning) int64 {
 	if !vfs.OverwritesInPlace(fsys, dir) {
 		return 0
 	}
-	return cmp.Or(vfs.SimulatedDirectBytes(fsys), portionBytesForced.Load(), portionBytesDefault)
+	return cmp.Or(tuning.PortionBytes, portionBytesDefault)
 }
 
 // WritesOnce reports whether the journal leaves large portions to their segments.

@@ -24,7 +24,7 @@ func TestPortions_WrittenInParallel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const logs, declining = 3, 1
 		mem := vfs.NewMem()
-		mem.SetDirect(100)
+		mem.SetTuning(vfs.Tuning{PortionBytes: 100})
 		j, err := Start(Options{FS: mem, Dir: ".", Bytes: BytesMin, Delay: never})
 		must(t, err)
 		defer j.Close()
@@ -82,7 +82,7 @@ func TestPortions_JoinLargeOne(t *testing.T) {
 		{[]int{large / 4, large, large / 8}, []bool{true, true, false}},
 	} {
 		mem := vfs.NewMem()
-		mem.SetDirect(large)
+		mem.SetTuning(vfs.Tuning{PortionBytes: large})
 		j, err := Start(Options{FS: mem, Dir: ".", Bytes: 1 << 20, Delay: never})
 		must(t, err)
 		written := make([]bool, len(c.sizes))
@@ -124,7 +124,7 @@ func TestPortions_SoonerWithManyPartitions(t *testing.T) {
 		{busy: 64, portions: 20, want: 20},
 	} {
 		mem := vfs.NewMem()
-		mem.SetDirect(large)
+		mem.SetTuning(vfs.Tuning{PortionBytes: large})
 		j := started(t, Options{FS: mem, Manual: true})
 		written := 0
 		for i := range c.busy {
