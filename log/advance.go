@@ -2,28 +2,15 @@ package log
 
 import (
 	"container/list"
+	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
-)
-
-// Sizes of what a log allocates in advance.
-const (
-	// quietStepMax is the largest step by which the segment of a log without recent traffic grows.
-	quietStepMax = 1 << 20
-	// stepMax is the step of a busy log, and the size of its next segment.
-	stepMax = 16 << 20
-	// quietBytesMax is what a log may keep without any traffic.
-	quietBytesMax = quietStepMax + quietStepMax/2
-	// aheadBytesMax is the most room at which a segment is extended in the background.
-	aheadBytesMax = stepMax / 4
-	// largeBytes is the size from which even the first segment of a log is extended in the background.
-	largeBytes = stepMax - aheadBytesMax
-	// freeShare limits one step to this fraction of the free space, so that many busy logs do not use it up.
-	freeShare = 16
+	"github.com/oncelog/oncelog/log/internal/appendlock"
 )
 
 // advance owns the disk space that a log has allocated and does not use yet: the ends of its unsealed
@@ -69,6 +56,22 @@ type nextFile struct {
 	isReady bool  // a roll may take it; otherwise it can only be replaced or removed
 	isTaken bool  // a roll is renaming it
 }
+
+// Sizes of what a log allocates in advance.
+const (
+	// quietStepMax is the largest step by which the segment of a log without recent traffic grows.
+	quietStepMax = 1 << 20
+	// stepMax is the step of a busy log, and the size of its next segment.
+	stepMax = 16 << 20
+	// quietBytesMax is what a log may keep without any traffic.
+	quietBytesMax = quietStepMax + quietStepMax/2
+	// aheadBytesMax is the most room at which a segment is extended in the background.
+	aheadBytesMax = stepMax / 4
+	// largeBytes is the size from which even the first segment of a log is extended in the background.
+	largeBytes = stepMax - aheadBytesMax
+	// freeShare limits one step to this fraction of the free space, so that many busy logs do not use it up.
+	freeShare = 16
+)
 
 func (a *advance) init(l *Log) {
 	a.log = l
@@ -410,3 +413,183 @@ func (t *traffic) recent(now time.Time, appended int64) int64 {
 
 // restart forgets the traffic so far.
 func (t *traffic) restart(now time.Time, appended int64) { *t = traffic{began: now, base: appended} }
+
+// advanceSet has the logs that may hold space in advance, so that it can be taken back when any of them finds the
+// disk full. All logs with the same Workers share one.
+type advanceSet struct {
+	room *Room // nil for a log without Workers
+
+	// withheld counts the appends that are repeated after giveBack. No log allocates in advance meanwhile.
+	withheld atomic.Int32
+	given    atomic.Int64 // how often giveBack has freed space
+
+	// givingMu is held during giveBack. Only advance.fileMu, growth.mu, the keeper's lock and leaves are taken under it.
+	givingMu sync.Mutex
+
+	mu   sync.Mutex // only leaves are taken under it
+	logs list.List  // of *advance, in a reproducible order
+}
+
+// begin adds a log that is about to get space, and keeps it in the set until done.
+func (s *advanceSet) begin(a *advance) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	a.allocating++
+	if a.entry == nil {
+		a.entry = s.logs.PushBack(a)
+	}
+}
+
+// done ends what begin has begun.
+func (s *advanceSet) done(a *advance) {
+	s.mu.Lock()
+	a.allocating--
+	s.mu.Unlock()
+	s.removeIfIdle(a)
+	a.watch()
+}
+
+// removeIfIdle removes a log that has no space to give back.
+func (s *advanceSet) removeIfIdle(a *advance) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if a.entry != nil && a.allocating == 0 && a.held() == 0 {
+		s.logs.Remove(a.entry)
+		a.entry = nil
+	}
+}
+
+func (s *advanceSet) all() (logs []*advance) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for e := s.logs.Front(); e != nil; e = e.Next() {
+		logs = append(logs, e.Value.(*advance))
+	}
+	return logs
+}
+
+// held returns how many bytes giveBack would free.
+func (s *advanceSet) held() (bytes int64) {
+	for _, a := range s.all() {
+		bytes += a.held()
+	}
+	return bytes
+}
+
+// giveBack frees the space of all logs, and ends a shortage if that is enough. It reports whether it, or a call
+// that ran at the same time, has freed any.
+func (s *advanceSet) giveBack() bool {
+	before := s.given.Load()
+	s.givingMu.Lock()
+	defer s.givingMu.Unlock()
+	freed := false
+	for _, a := range s.all() {
+		freed = a.giveBack() || freed
+		s.removeIfIdle(a)
+	}
+	if freed {
+		s.given.Add(1)
+	}
+	if freed && s.room != nil && s.room.IsShort() {
+		s.room.keeper.Regain()
+	}
+	return s.given.Load() != before
+}
+
+// relief returns the function that one operation calls whenever it has found the disk full. The function gives
+// space back, and reports whether to repeat the operation. The first call also counts the space that was freed
+// earlier, because another goroutine may have done so right after the operation failed.
+func (s *advanceSet) relief() func() bool {
+	calls := 0
+	return func() bool {
+		calls++
+		return calls <= reliefsMax && (s.giveBack() || (calls == 1 && s.given.Load() > 0))
+	}
+}
+
+// reliefsMax limits how often one operation is repeated while other logs keep allocating.
+const reliefsMax = 16
+
+// shrinkQuiet does the work of the logs' timers for manual workers.
+func (s *advanceSet) shrinkQuiet() {
+	for _, a := range s.all() {
+		a.shrinkIfQuiet()
+	}
+}
+
+// GiveBack frees the space that the logs of w have allocated in advance, and reports whether there was any.
+func (held) GiveBack(w *Workers) bool { return w.advances.giveBack() }
+
+// Relief returns a function like GiveBack for one operation, which is repeated while the function returns true.
+func (held) Relief(w *Workers) func() bool { return w.advances.relief() }
+
+// relieve gives space back for an append that has found the disk full, and reports whether to repeat the append.
+// If ctx ends first, that continues in the background.
+func (l *Log) relieve(ctx context.Context, relief func() bool, try bool) bool {
+	result := new(bool)                  // written by the operation, which may outlive this call
+	done, _ := l.run(ctx, func() error { // Only ctx can fail it.
+		before := l.advance.set.given.Load()
+		*result = relief()
+		if l.advance.set.given.Load() != before && !try && l.isJournalOutOfSpace() {
+			_ = l.drainMemory() // The append is repeated, and returns the cause if it fails.
+		}
+		return nil
+	})
+	return done && *result
+}
+
+// Allocating blocks can wait for the file system for a long time, so it happens without the append
+// lock. A large segment is extended in the background before it runs out. Otherwise the append that
+// lacks room releases the lock, extends the segment and starts again.
+
+// extend allocates room for need bytes in a segment, and disables appends after an I/O error. It returns
+// segment.ErrGone if the segment was sealed, truncated or closed meanwhile.
+func (l *Log) extend(s *segment.Segment, need int64) error {
+	return l.checkExtended(l.advance.extend(s, need))
+}
+
+// extendLocked is extend for the active segment. It releases appendMu meanwhile, and keeps other appends out.
+func (l *Log) extendLocked(need int64) (err error) {
+	s := l.active
+	if s.Claim(need) {
+		return nil
+	}
+	l.unlockedIO(appendlock.Write, func() { err = l.advance.extend(s, need) })
+	if l.life.is(stageClosed) {
+		return ErrClosed
+	}
+	return l.checkExtended(err)
+}
+
+// checkExtended returns the result of an extension, and disables appends after an I/O error.
+func (l *Log) checkExtended(err error) error {
+	if err == nil || vfs.IsShortage(err) || errors.Is(err, segment.ErrGone) {
+		return err
+	}
+	return l.fail("extend", err)
+}
+
+// extendFor extends the active segment for an append that starts again afterwards, and so finds out why a segment
+// is gone. If ctx ends first, the extension continues in the background.
+func (l *Log) extendFor(ctx context.Context, need int64) error {
+	segments := l.view.Load().segments
+	if _, err := l.run(ctx, func() error { return l.extend(segments[len(segments)-1], need) }); !errors.Is(err, segment.ErrGone) {
+		return err
+	}
+	return ctx.Err()
+}
+
+// extendAhead extends a large active segment before appends need that, or has the next segment
+// prepared. It leaves a full disk and a full backlog to the append that runs out of room.
+func (l *Log) extendAhead() {
+	if l.writable() != nil || l.shortage() != nil || l.isBacklogFull() {
+		return
+	}
+	mustPrepare, err := l.advance.extendAhead(l.view.Load())
+	if mustPrepare {
+		l.jobs.seal.Schedule()
+	}
+	if err := l.checkExtended(err); errors.Is(err, ErrLatched) {
+		_ = l.reportError(err) // reports the failure; appends get it from the log
+	}
+}

@@ -4,26 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/basics/bufpool"
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/log/storage"
-)
-
-// Origin identifies the kind of writer that appends a batch.
-type Origin uint8
-
-const (
-	// OriginClient is a producer. Its batches are fully validated, deduplicated and fenced.
-	OriginClient Origin = iota
-	// OriginCoordinator is a coordinator, which writes records such as a group's offsets. Its batches have no
-	// sequence numbers, and are not deduplicated.
-	OriginCoordinator
 )
 
 // AppendOptions configures Log.Append. With the zero value, the append waits until the batch is as durable as
@@ -51,6 +42,17 @@ type AppendOptions struct {
 	// batch.DefaultDecompressedMax.
 	DecompressedMax int
 }
+
+// Origin identifies the kind of writer that appends a batch.
+type Origin uint8
+
+const (
+	// OriginClient is a producer. Its batches are fully validated, deduplicated and fenced.
+	OriginClient Origin = iota
+	// OriginCoordinator is a coordinator, which writes records such as a group's offsets. Its batches have no
+	// sequence numbers, and are not deduplicated.
+	OriginCoordinator
+)
 
 // Reserve selects how much a batch may use of the space that each segment keeps, so that transactions can end
 // on a full disk. With any value but ReserveNone, the batch may also use the space that a store keeps for a
@@ -198,6 +200,47 @@ type markerBuffer [2 * batch.HeaderSize]byte
 
 // markerBuffers are reused, because bytes that may be written to a file escape to the heap.
 var markerBuffers = sync.Pool{New: func() any { return new(markerBuffer) }}
+
+// AppendDraft does the same as AppendTo for the batch that d stands for. If the topic accepts it
+// and it is not compressed, it is encoded once, where it is stored.
+func (h held) AppendDraft(ctx context.Context, a *Appended, d *batch.Draft, o *AppendOptions) error {
+	if !o.isValid() {
+		return o.invalid()
+	}
+	l := h.log
+	var r request
+	var rules batch.Rules
+	r.begin(l, o, &rules)
+	if !rules.Measure(d, &r.header) {
+		return h.appendBuilt(ctx, a, d, o)
+	}
+	if err := l.checkAccepting(ctx); err != nil {
+		return l.rememberRejected(&r, err)
+	}
+	if r.header.MaxTimestamp == 0 && l.expiresZeroTime() {
+		return l.zeroTimeErr()
+	}
+	r.stamp(r.header.MaxTimestamp)
+	return l.append(ctx, a, &r, d)
+}
+
+// appendBuilt builds the batch of a draft in memory of its own, and appends that.
+func (h held) appendBuilt(ctx context.Context, a *Appended, d *batch.Draft, o *AppendOptions) (err error) {
+	const overhead = 32 // of a record, about
+	size := batch.HeaderSize
+	for i := range d.Records {
+		size += len(d.Records[i].Key) + len(d.Records[i].Value) + overhead
+	}
+	scratch := bufpool.Get(min(size, h.log.config.Load().BatchBytesMax))
+	defer bufpool.Put(scratch)
+	if scratch.B, err = d.Build(scratch.B[:0]); err != nil {
+		return err
+	}
+	if batch.Batch(scratch.B).MaxTimestamp() == 0 && h.log.expiresZeroTime() {
+		return h.log.zeroTimeErr()
+	}
+	return h.log.appendBatch(ctx, a, scratch.B, o, owner.Built{})
+}
 
 // checkAccepting returns an error if ctx has ended or the log takes no appends.
 func (l *Log) checkAccepting(ctx context.Context) error {
@@ -352,4 +395,86 @@ func (l *Log) applyLocked(h *batch.Header, m *batch.Marker, data []byte, now int
 		l.notePiecesLocked(pos, size)
 	}
 	return nil
+}
+
+// makeRoomLocked rolls the active segment if a batch needs a new one. It returns lackBlocks if the
+// segment must be extended first. A batch that is larger than a segment gets one of its own.
+func (l *Log) makeRoomLocked(h *batch.Header, now int64, reserve Reserve) error {
+	c := l.config.Load()
+	if h.LastOffset() < h.BaseOffset {
+		return fmt.Errorf("%w: offsets are used up", batch.ErrInvalidRecord)
+	}
+	if reserve == ReserveNone {
+		if err := l.shortage(); err != nil {
+			return err
+		}
+	}
+	need := reserve.roomFor(h.Size)
+	roll := l.mustRoll(c, h, now)
+	fits := !roll && l.active.Claim(need)
+	if !fits && reserve == ReserveNone && l.isBacklogFull() {
+		return lackCheckpoint
+	}
+	if roll {
+		err := l.mayRollLocked()
+		if err == nil {
+			err = l.rollLocked(h.BaseOffset, now, need)
+		}
+		if full := err == lackSeal && l.noSpace || errors.Is(err, ErrNoSpace); full && reserve != ReserveNone && l.fitsReserve(h, need) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if !fits && !l.active.Claim(need) {
+		return lackBlocks
+	}
+	return nil
+}
+
+// fitsReserve reports whether a batch that ends a transaction may make the active segment a
+// little larger than configured, because there is no space for a new one.
+func (l *Log) fitsReserve(h *batch.Header, need int64) bool {
+	return l.active.Claim(need) && l.active.Size()+int64(h.Size) <= SegmentBytesLimit &&
+		h.LastOffset()-l.active.Base <= math.MaxInt32
+}
+
+// mustRoll reports whether the batch needs a new segment.
+func (l *Log) mustRoll(c *Config, h *batch.Header, now int64) bool {
+	size := l.active.Size()
+	if size == 0 {
+		return false
+	}
+	if size > c.SegmentBytes-int64(h.Size) || h.LastOffset()-l.active.Base > math.MaxInt32 || l.active.IndexesFull(c.IndexBytesMax) {
+		return true
+	}
+	if share := l.o.diskShare; share > 0 && size > share-int64(h.Size) {
+		return true
+	}
+	// The age of a segment counts in the time of its records, if they have one.
+	waited := now - l.rollAfter
+	if first := l.active.FirstTimestamp(); first >= 0 && h.MaxTimestamp >= first && h.MaxTimestamp <= now+aheadMax {
+		waited = h.MaxTimestamp - first
+	}
+	return waited > c.SegmentAge.Milliseconds()
+}
+
+// aheadMax limits how far in the future, in ms, the time of a record may be to count for the
+// age of a segment. A later time is in another unit or from a wrong clock: with nanoseconds
+// each record would get a new segment.
+const aheadMax = 24 * 60 * 60 * 1000
+
+// expiresZeroTime reports whether records with the timestamp 0 are already due for deletion. A draft has
+// that timestamp if the program has left the field out. Built batches are not refused for it, because
+// their timestamps are always given, and Kafka accepts them.
+func (l *Log) expiresZeroTime() bool {
+	c := l.config.Load()
+	age, _ := c.retention()
+	return age > 0 && c.Timestamps == batch.CreateTime && l.coarse() > age.Milliseconds()
+}
+
+func (l *Log) zeroTimeErr() error {
+	return fmt.Errorf("%w: DraftRecord.Timestamp is 0, which means 1970, so the retention of %s would delete the records; "+
+		"set it to time.Now().UnixMilli(), or build the batch and call Append if 1970 is meant", batch.ErrInvalidTimestamp, l.o.name())
 }

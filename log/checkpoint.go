@@ -2,10 +2,10 @@ package log
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -31,6 +31,20 @@ func (l *Log) Checkpoint(ctx context.Context) (p Points, err error) {
 // Deprecated: only a store needs this.
 func (l *Log) CheckpointTo(ctx context.Context, enter func(Points)) error {
 	return l.finish(ctx, func() error { return l.checkpointTo(ctx, enter) })
+}
+
+// Points returns the points that a program must record if it keeps them itself. Before Recover, the recovery
+// point is the one with which the log was loaded.
+func (l *Log) Points() Points {
+	l.maintainMu.Lock()
+	defer l.maintainMu.Unlock()
+	return l.points()
+}
+
+// Recorded is called when the points of a checkpoint are durable.
+func (h held) Recorded(p Points) {
+	h.log.recorded.Store(p.RecoveryPoint)
+	h.log.tier.listed.Store(p.Listed)
 }
 
 func (l *Log) checkpointTo(ctx context.Context, enter func(Points)) error {
@@ -205,14 +219,6 @@ func (l *Log) points() Points {
 	return p
 }
 
-// Points returns the points that a program must record if it keeps them itself. Before Recover, the recovery
-// point is the one with which the log was loaded.
-func (l *Log) Points() Points {
-	l.maintainMu.Lock()
-	defer l.maintainMu.Unlock()
-	return l.points()
-}
-
 // record makes points durable. The caller must hold maintainMu.
 func (l *Log) record(ctx context.Context, p Points) error {
 	checkpoints := l.checkpoints()
@@ -227,199 +233,121 @@ func (l *Log) record(ctx context.Context, p Points) error {
 	return err
 }
 
-// shut does what Close does, also for the log of a store, where Close is refused.
-func (l *Log) shut(ctx context.Context) (Points, error) {
-	err := l.stopAppends(ctx)
-	l.maintainMu.Lock()
-	defer l.maintainMu.Unlock()
-	if l.life.is(stageClosed) {
-		return l.points(), ErrClosed
-	}
-	l.advance.end()
-	if err == nil && l.life.is(stageOpened) {
-		err = l.closeAndRecord()
-	}
-	l.leaveJournal()
-	l.flushMu.Lock()
-	defer l.flushMu.Unlock()
-	l.appendMu.Lock()
-	l.life.enter(stageClosed)
-	l.table.SetLimit(nil)
-	l.appendMu.CloseLocked()
-	l.appendMu.Unlock()
-	l.front.WakeAll()
-	if closeErr := l.closeFiles(nil); closeErr != nil {
-		err = errors.Join(err, closeErr)
-	}
-	return l.points(), err
+// isBacklogFull reports whether Options.BacklogBytesMax is reached. At DurabilityFsync appends
+// wait for the disk anyway, and a member of a cluster makes its own checkpoints.
+func (l *Log) isBacklogFull() bool {
+	most := l.o.BacklogBytesMax
+	return most > 0 && l.o.role == nil && l.level() == DurabilityOS && l.AppendedBytes()-l.metrics.checkpointedBytes.Load() >= most
 }
 
-// closeAndRecord closes the files cleanly, and stores the points of a log that keeps them itself.
-func (l *Log) closeAndRecord() error {
-	err := l.closeCleanly()
-	isDurable := l.syncedOffset.Load() >= l.front.LogEnd() && !l.postponed.isOwed()
-	if l.alone.points != nil && isDurable && errors.Is(err, ErrNoSpace) && isTemporary(err) {
-		return l.alone.recordClose(l.points(), false) // The next recovery does the rest.
-	}
-	if err == nil {
-		err = l.alone.recordClose(l.points(), true)
-	}
-	if err == nil {
-		l.saveIdleTimesAtClose()
-	}
-	return err
-}
-
-// refuseAppends makes new appends fail with ErrClosed. If ctx ends before all earlier
-// appends are published, it returns the error of ctx.
-func (l *Log) refuseAppends(ctx context.Context) error {
-	err := l.appendMu.LockWhenFree(ctx)
-	l.life.enter(stageClosing)
-	if err == nil {
-		l.appendMu.Unlock()
-	}
-	return err
-}
-
-// stopAppends refuses new appends and waits until the journal holds the earlier ones.
-func (l *Log) stopAppends(ctx context.Context) error {
-	if !l.life.is(stageOpened) || l.life.is(stageClosed) {
-		return nil
-	}
-	if err := l.refuseAppends(ctx); err != nil {
-		return err
-	}
-	if j := l.journal(); j != nil && l.life.latched() == nil {
-		return l.flushJournal(ctx, j)
-	}
-	return nil
-}
-
-// closeCleanly makes all batches durable, and writes what the next Load needs to begin at the log end as far as
-// there is space. An untouched log has it already.
-func (l *Log) closeCleanly() error {
-	if err := l.life.latched(); err != nil {
-		return err
-	}
-	if err := l.checkDir(); err != nil {
-		return err
-	}
-	if err := l.writeScheduledIndexes(); err != nil {
-		return err
-	}
-	if l.isUntouched() {
-		if l.opening.unindexed {
-			_ = l.active.CreateIndexes() // nothing is lost without them, so they are not synced either
+// shortenBacklog makes a checkpoint and records it, unless one that was under way is enough. That
+// goes on alone if ctx ends.
+func (l *Log) shortenBacklog(ctx context.Context) error {
+	_, err := l.run(ctx, func() error {
+		if err := wait.Lock(ctx, &l.maintainMu); err != nil {
+			return err
 		}
-		return l.runDeferredSyncs()
-	}
-	if err := segment.RemovePrepared(l.env); err != nil { // first, because it may free the space that the rest needs
-		return err
-	}
-	if err := l.o.Workers.withReserve(l.writeBatches); err != nil {
-		return err
-	}
-	if err := l.removal.finish(); err != nil {
-		return err
-	}
-	end := l.front.LogEnd()
-	if err := l.active.EndTimes(); err != nil {
-		return err
-	}
-	if err := l.active.Trim(); err != nil {
-		return l.unwritten("trim", err)
-	}
-	wroteAll, err := l.writeClosingFiles(end)
-	if err != nil {
-		return err
-	}
-	if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
-		return err
-	}
-	l.recoveryPoint = end
-	if !wroteAll {
-		return errFilesLeftOut
-	}
-	return nil
+		defer l.maintainMu.Unlock()
+		if err := l.writable(); err != nil || !l.isBacklogFull() {
+			return err
+		}
+		p, err := l.checkpoint(ctx)
+		if err != nil {
+			return err
+		}
+		return l.record(ctx, p)
+	})
+	return err
 }
 
-// writeBatches makes all batches of a closing log durable in their segments.
-func (l *Log) writeBatches() error {
-	if err := l.sealAll(); err != nil {
-		return err
-	}
-	if err := l.catchUp(context.Background()); err != nil {
-		return err
-	}
-	return l.flush()
+// A checkpoint writes a producer snapshot when that saves recovery more than it costs. Without
+// one, recovery reads the active segment from its start, wherever the recovery point is.
+
+// heldSnapshot is the file of a snapshot that waits until the log is synced up to its offset.
+type heldSnapshot struct {
+	file   []byte // nil: there is none
+	offset int64
 }
 
-// writeClosingFiles writes the derived files of a closing log, and reports whether there was space for all of them.
-func (l *Log) writeClosingFiles(end int64) (wroteAll bool, err error) {
-	hasEpochs, err := l.writeEpochs() // It comes first, because only it may not be able to wait.
-	if err != nil {
-		return false, err
-	}
-	repaired, err := l.repairIndexes()
-	if err != nil {
-		return false, err
-	}
-	wroteAll, err = l.writeAllIndexes(l.active)
-	if wroteAll { // Recovery believes the indexes up to a snapshot.
-		wroteAll, err = l.writeDerived(func() error { return l.storeClosingSnapshot(end) })
-	}
-	return repaired && wroteAll && hasEpochs, err
+// isReady reports whether a snapshot is held, and the log is synced up to its offset.
+func (h *heldSnapshot) isReady(synced int64) bool {
+	return h.file != nil && h.offset <= synced
 }
 
-// storeClosingSnapshot writes the producer state at the log end. As in Kafka, a log that never had a record gets no
-// snapshot.
-func (l *Log) storeClosingSnapshot(end int64) error {
-	l.appendMu.Lock() // callers may read producers or metrics meanwhile
-	var snapshot []byte
-	if end > 0 || l.table.Len() > 0 {
-		snapshot = l.table.AppendSnapshot(nil)
+// replayBytesMax is how many bytes of batches may lie between the newest snapshot and the
+// recovery point of a log without a journal, unless the snapshot is larger. With a journal that is
+// indexLagMax, since recovery reads these anyway.
+const replayBytesMax = 1 << 20
+
+// isSnapshotDue reports whether the next checkpoint of l should write a snapshot. The caller must hold
+// appendMu.
+func (l *Log) isSnapshotDue() bool {
+	// A rolled segment brings its own snapshot. During a truncation the table is not that of the
+	// log end.
+	if l.heldSnapshot.file != nil || len(l.sealing) > 0 || l.appendMu.IsFrozen() {
+		return false
 	}
-	l.appendMu.Unlock()
-	if snapshot == nil {
-		return nil
+	if l.forgotten > l.table.Len()/2 { // A recovery would bring them back.
+		return true
 	}
-	return l.storeSnapshot(snapshot, end)
+	if l.forgotten > 0 && l.areIdleTimesDue(l.lived()) { // They would come back without their idle times.
+		return true
+	}
+	least := int64(replayBytesMax)
+	if l.journal() != nil {
+		least = indexLagMax
+	}
+	least = max(min(least, l.config.Load().SegmentBytes/2), int64(l.table.SnapshotSize()))
+	return l.AppendedBytes()-l.snapshotBytes >= least
 }
 
-// leaveJournal removes the log from the journal and drops its queued appends.
-func (l *Log) leaveJournal() {
-	l.writer.Load().Leave()
-	l.throttle().Forget(throttled{l})
-	if l.o.Workers != nil {
-		l.o.Workers.setHolder(l, false)
-	}
-}
-
-// abandon does what Abandon does, also for the log of a store, where Abandon is refused.
-func (l *Log) abandon() error {
-	l.maintainMu.Lock()
-	defer l.maintainMu.Unlock()
-	l.advance.end()
-	l.flushMu.Lock()
-	defer l.flushMu.Unlock()
+// takeSnapshotIfDue encodes the producer state at the log end, for storeHeldSnapshot.
+func (l *Log) takeSnapshotIfDue() {
 	l.appendMu.Lock()
-	already := l.life.enter(stageClosed)
-	l.table.SetLimit(nil)
-	l.appendMu.CloseLocked()
-	l.appendMu.Unlock()
-	l.front.WakeAll()
-	if already {
-		return nil
+	if !l.isSnapshotDue() {
+		l.appendMu.Unlock()
+		return
 	}
-	l.leaveJournal()
-	return l.closeFiles(nil)
+	l.heldSnapshot.offset, l.snapshotBytes = l.front.LogEnd(), l.AppendedBytes()
+	l.forgotten = 0
+	begun := l.table.BeginSnapshot()
+	l.snapshotting = true // a roll meanwhile begins no snapshot
+	l.appendMu.Unlock()
+	l.heldSnapshot.file = l.encodeSnapshot(begun)
+	l.appendMu.Lock()
+	l.snapshotting = false
+	l.appendMu.Unlock()
 }
 
-// closeFiles closes the segments of a closed log, and then unlocks its directory. It adds its errors to err.
-func (l *Log) closeFiles(err error) error {
-	err = joinClose(err, l.view.Load())
-	if unlocking := l.alone.release(); unlocking != nil {
-		return errors.Join(err, unlocking)
+// storeHeldSnapshot writes the held snapshot. Without space the log does without it.
+func (l *Log) storeHeldSnapshot() error {
+	held := l.heldSnapshot
+	l.heldSnapshot = heldSnapshot{}
+	return l.storeOptionalSnapshot(held.file, held.offset)
+}
+
+// storeOptionalSnapshot writes a snapshot that only shortens recovery, unless space or descriptors are short.
+func (l *Log) storeOptionalSnapshot(file []byte, offset int64) error {
+	_, err := l.writeDerived(func() error { return l.storeSnapshot(file, offset) })
+	if vfs.IsShortage(err) {
+		return nil
 	}
 	return err
+}
+
+// snapshotPiece is how many producers are copied at once with the append lock held.
+const snapshotPiece = 512
+
+// encodeSnapshot finishes a snapshot of the producer state of l, and returns its file.
+func (l *Log) encodeSnapshot(s *producerstate.Snapshot) []byte {
+	file := make([]byte, 0, s.Size())
+	var piece []byte // so that appends do not wait while new memory is touched
+	for more := true; more; {
+		l.appendMu.Lock()
+		piece, more = s.Next(piece[:0], snapshotPiece)
+		l.appendMu.Unlock()
+		file = append(file, piece...)
+	}
+	producerstate.Seal(file)
+	return file
 }

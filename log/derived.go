@@ -1,12 +1,9 @@
 package log
 
 import (
-	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"path/filepath"
-	"syscall"
 
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -166,20 +163,6 @@ func (l *Log) writeEpochs() (wrote bool, err error) {
 		err = l.o.Workers.withReserve(write)
 	}
 	return err == nil, err
-}
-
-// errFilesLeftOut is the result of a Close that had no space for some derived files. The log's points are valid, but
-// the stop does not count as clean.
-var errFilesLeftOut = fmt.Errorf("all records are stored, but the log is not closed cleanly, because its indexes or its "+
-	"producer snapshot do not fit: %w", vfs.NoSpace(syscall.ENOSPC))
-
-// Stop is Close for a store that can do without a clean stop. It reports whether derived files were left out.
-func (h held) Stop(ctx context.Context) (p Points, lacksFiles bool, err error) {
-	p, err = h.log.shut(ctx)
-	if err == errFilesLeftOut {
-		return p, true, nil
-	}
-	return p, false, err
 }
 
 // Shed frees what a log can spare between Load and Recover, because the disk has no other space. That is the space

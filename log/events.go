@@ -8,6 +8,25 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
+// Event reports something that an operator or the program may want to know. The fields that do not apply to its
+// kind are zero. A store passes it on as an oncelog.Event, which has more fields.
+type Event struct {
+	Kind      EventKind
+	Partition storage.TopicPartition
+	File      string
+	// From and To are the offsets that the event concerns, without To. They are equal if only the first offset
+	// is known.
+	From, To int64
+	Bytes    int64
+	Count    int
+	// ValidAfter is set if complete batches follow the damage in a removed tail.
+	ValidAfter bool
+	// Unacknowledged is set if a removed tail has only appends that the crash interrupted, so that nothing
+	// is lost. A store erases File together with removed records.
+	Unacknowledged bool
+	Err            error
+}
+
 // EventKind is the kind of an Event.
 type EventKind uint8
 
@@ -40,25 +59,6 @@ const (
 )
 
 func (k EventKind) String() string { return storage.EventKind(k).String() }
-
-// Event reports something that an operator or the program may want to know. The fields that do not apply to its
-// kind are zero. A store passes it on as an oncelog.Event, which has more fields.
-type Event struct {
-	Kind      EventKind
-	Partition storage.TopicPartition
-	File      string
-	// From and To are the offsets that the event concerns, without To. They are equal if only the first offset
-	// is known.
-	From, To int64
-	Bytes    int64
-	Count    int
-	// ValidAfter is set if complete batches follow the damage in a removed tail.
-	ValidAfter bool
-	// Unacknowledged is set if a removed tail has only appends that the crash interrupted, so that nothing
-	// is lost. A store erases File together with removed records.
-	Unacknowledged bool
-	Err            error
-}
 
 // outbox has the events until they can be reported.
 type outbox struct {

@@ -1,14 +1,19 @@
 package log
 
 import (
+	"errors"
+	"fmt"
 	"io"
+	"io/fs"
 	"iter"
 	"sync"
 	"sync/atomic"
+	"syscall"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/basics/bufpool"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // Fetched is the result of a read: whole batches, as stored. Its contents are valid until
@@ -73,54 +78,6 @@ func newFetched() *Fetched {
 	return f
 }
 
-// nextHandle returns the handle that has been closed longest, or a new one.
-func (s *fetchState) nextHandle() *Fetched {
-	if s.turn == len(s.handles) {
-		s.turn = 0
-	}
-	if closedTwice.Load() && s.handles[s.turn].self != nil {
-		s.renewHandles()
-	}
-	f := &s.handles[s.turn]
-	s.turn++
-	if f.self == nil {
-		f.self = f
-	}
-	return f
-}
-
-// renewHandles replaces the handles with unused ones.
-func (s *fetchState) renewHandles() {
-	s.handles = make([]Fetched, handlesMax)
-	s.turn = 0
-}
-
-// isOpen reports whether f is a result that is not closed.
-func (f *Fetched) isOpen() bool { return f != nil && f.fetchState != nil }
-
-// clear discards the batches of a try that has failed.
-func (f *Fetched) clear() {
-	f.hold(nil)
-	f.bytes, f.next, f.Aborted, f.filler = nil, f.from, f.Aborted[:0], false
-}
-
-// capacity returns the size of the buffer.
-func (f *Fetched) capacity() int {
-	if f.buffer == nil {
-		return 0
-	}
-	return cap(f.buffer.B)
-}
-
-// grow returns a buffer of n bytes with undefined content.
-func (f *Fetched) grow(n int) []byte {
-	if f.buffer == nil || cap(f.buffer.B) < n {
-		bufpool.Put(f.buffer)
-		f.buffer = bufpool.Get(n)
-	}
-	return f.buffer.B[:n]
-}
-
 // Len returns the size of the batches in bytes.
 func (f *Fetched) Len() int {
 	if !f.isOpen() {
@@ -171,6 +128,37 @@ func (f *Fetched) NextOffset() int64 {
 func (f *Fetched) WriteTo(w io.Writer) (int64, error) {
 	n, err := w.Write(f.Bytes())
 	return int64(n), err
+}
+
+// CanSendFile reports whether SendFile may succeed. It requires that the batches were read in place
+// from a writable store, and that a checkpoint covers them, so that no recovery can remove them.
+func (f *Fetched) CanSendFile() bool { return f.isOpen() && f.settled }
+
+// SendFile sends n bytes of the batches to a socket, starting at the byte position from, and returns
+// the number of bytes sent. The kernel sends them from the page cache with sendfile, without a copy.
+// While the socket is full, SendFile waits until the connection's write deadline, and holds no file.
+// Unlike View, it cannot detect that another program changes the file before the peer has the bytes.
+//
+// SendFile returns errors.ErrUnsupported if CanSendFile is false, if the system is not Linux, if the
+// segment has been deleted or replaced, or if the socket has failed. Write the remaining bytes inside
+// View then, which either succeeds or reports the cause. SendFile also returns fs.ErrInvalid for bytes
+// outside of the result, ErrFault if the file was truncated, and the errors of socket.Write.
+func (f *Fetched) SendFile(socket syscall.RawConn, from, n int) (int, error) {
+	if from < 0 || n < 0 || n > f.Len()-from {
+		return 0, fmt.Errorf("%w: send %d bytes from byte %d of a result that has %d", fs.ErrInvalid, n, from, f.Len())
+	}
+	if !f.CanSendFile() {
+		return 0, errors.ErrUnsupported
+	}
+	s := &f.sending
+	if s.step == nil {
+		s.step = f.sendSome
+	}
+	s.pos, s.left, s.err = f.end-int64(len(f.mapped)-from), n, nil
+	if err := socket.Write(s.step); err != nil {
+		return n - s.left, err
+	}
+	return n - s.left, s.err
 }
 
 // Close returns the memory to a pool, and leaves f empty. The bytes and batches that f has returned
@@ -227,4 +215,83 @@ func (f *Fetched) endLease(lease uint64) *fetchState {
 	s.aborted = f.Aborted[:0]
 	f.Frontiers, f.Aborted, f.fetchState = Frontiers{}, nil, nil
 	return s
+}
+
+// isOpen reports whether f is a result that is not closed.
+func (f *Fetched) isOpen() bool { return f != nil && f.fetchState != nil }
+
+// clear discards the batches of a try that has failed.
+func (f *Fetched) clear() {
+	f.hold(nil)
+	f.bytes, f.next, f.Aborted, f.filler = nil, f.from, f.Aborted[:0], false
+}
+
+// capacity returns the size of the buffer.
+func (f *Fetched) capacity() int {
+	if f.buffer == nil {
+		return 0
+	}
+	return cap(f.buffer.B)
+}
+
+// grow returns a buffer of n bytes with undefined content.
+func (f *Fetched) grow(n int) []byte {
+	if f.buffer == nil || cap(f.buffer.B) < n {
+		bufpool.Put(f.buffer)
+		f.buffer = bufpool.Get(n)
+	}
+	return f.buffer.B[:n]
+}
+
+// nextHandle returns the handle that has been closed longest, or a new one.
+func (s *fetchState) nextHandle() *Fetched {
+	if s.turn == len(s.handles) {
+		s.turn = 0
+	}
+	if closedTwice.Load() && s.handles[s.turn].self != nil {
+		s.renewHandles()
+	}
+	f := &s.handles[s.turn]
+	s.turn++
+	if f.self == nil {
+		f.self = f
+	}
+	return f
+}
+
+// renewHandles replaces the handles with unused ones.
+func (s *fetchState) renewHandles() {
+	s.handles = make([]Fetched, handlesMax)
+	s.turn = 0
+}
+
+// sending is the state of a call of SendFile. A result keeps it, so that a call allocates nothing.
+type sending struct {
+	step func(socket uintptr) (done bool) // sendSome of the state
+	pos  int64                            // in the segment
+	left int
+	err  error
+}
+
+// sendSome sends until the socket is full.
+func (f *fetchState) sendSome(socket uintptr) (done bool) {
+	for s := &f.sending; s.left > 0 && s.err == nil; {
+		var sent int
+		var err error
+		if !f.last.IsTruncated() {
+			sent, err = f.window.SendFile(socket, s.pos, s.left)
+		}
+		s.pos, s.left = s.pos+int64(sent), s.left-sent
+		switch {
+		case f.last.IsTruncated():
+			s.err = fmt.Errorf("send %s from offset %d: %w: the log was rewound; read again", f.window.Path(), f.from, ErrFault)
+		case err == vfs.ErrWouldBlock:
+			return false
+		case err != nil:
+			s.err = errors.ErrUnsupported
+		case sent == 0:
+			s.err = fmt.Errorf("send %s from offset %d: %w: the file ends at byte %d; read again", f.window.Path(), f.from, ErrFault, s.pos)
+		}
+	}
+	return true
 }

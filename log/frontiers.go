@@ -5,18 +5,6 @@ import (
 	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 
-// Frontier identifies one of the Frontiers.
-type Frontier uint8
-
-// The frontiers that a caller can wait for.
-const (
-	FrontierLogStart      = Frontier(frontier.LogStart)
-	FrontierLastStable    = Frontier(frontier.LastStable)
-	FrontierHighWatermark = Frontier(frontier.HighWatermark)
-	FrontierLogEnd        = Frontier(frontier.LogEnd)
-	FrontierDurable       = Frontier(frontier.Durable)
-)
-
 // Frontiers are the offsets that bound a log. All but LogStart are exclusive: they are the offset after the
 // last record that they cover.
 type Frontiers struct {
@@ -34,6 +22,18 @@ type Frontiers struct {
 
 // Of returns one of the frontiers.
 func (f Frontiers) Of(which Frontier) int64 { return frontier.Offsets(f).Of(frontier.Kind(which)) }
+
+// Frontier identifies one of the Frontiers.
+type Frontier uint8
+
+// The frontiers that a caller can wait for.
+const (
+	FrontierLogStart      = Frontier(frontier.LogStart)
+	FrontierLastStable    = Frontier(frontier.LastStable)
+	FrontierHighWatermark = Frontier(frontier.HighWatermark)
+	FrontierLogEnd        = Frontier(frontier.LogEnd)
+	FrontierDurable       = Frontier(frontier.Durable)
+)
 
 // Frontiers returns the current frontiers. They are in the order that the package comment shows, even if they
 // move during the call.

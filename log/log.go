@@ -1,7 +1,7 @@
 package log
 
 import (
-	"errors"
+	"fmt"
 	"iter"
 	"slices"
 	"sync"
@@ -101,6 +101,81 @@ type Log struct {
 	metrics      counters
 }
 
+// Partition returns the partition of this log.
+func (l *Log) Partition() storage.TopicPartition { return l.o.Partition }
+
+// TopicID returns the id of the topic in the journal and the write buffer; see Options.
+//
+// Deprecated: only a store needs this.
+func (l *Log) TopicID() [16]byte { return l.o.TopicID }
+
+// Config returns the current configuration.
+func (l *Log) Config() Config { return *l.config.Load() }
+
+// SetConfig changes the configuration for all later operations. After a change to DurabilityFsync, earlier
+// appends may be visible without being on the disk until the next flush. After a change to DurabilityOS,
+// readers at once see the records that were waiting for a flush.
+//
+// If Open or Load would refuse c, the log keeps its configuration, and reports an event with ErrInvalidOptions.
+// For a log of a store SetConfig does nothing, so use Store.AlterTopic instead.
+func (l *Log) SetConfig(c Config) {
+	if l.o.Owned {
+		return
+	}
+	validate := c.validate
+	if l.o.isFromOpen {
+		validate = c.validateStrictly
+	}
+	if err := validate(); err != nil {
+		l.reportMaintenance("configuration", fmt.Errorf("%w: %w", ErrInvalidOptions, err))
+		return
+	}
+	l.setConfig(c)
+}
+
+// Segments iterates over the segments, oldest first.
+func (l *Log) Segments() iter.Seq[SegmentInfo] {
+	v := l.view.Load()
+	return func(yield func(SegmentInfo) bool) {
+		for i, s := range v.segments {
+			info := SegmentInfo{Base: s.Base, Bytes: s.Size(), Sealed: i < len(v.segments)-1, Path: s.Path(segment.KindLog)}
+			if !yield(info) {
+				return
+			}
+		}
+	}
+}
+
+// SegmentInfo describes one segment.
+type SegmentInfo struct {
+	// Base is the base offset, after which the segment's files are named.
+	Base int64
+	// Bytes is the size of the segment's batches.
+	Bytes int64
+	// Sealed is set if the segment takes no more appends.
+	Sealed bool
+	// Path is the path of the .log file.
+	Path string
+}
+
+// level returns the current durability of the topic.
+func (l *Log) level() Durability { return l.config.Load().Durability }
+
+// setConfig does the same as SetConfig, also for a log that belongs to a store.
+func (l *Log) setConfig(c Config) {
+	c = c.withDefaults()
+	l.appendMu.LockAfterBriefIO()
+	changed := c.Durability != l.level()
+	if w := l.writer.Load(); w != nil && changed {
+		w.Leave()
+		l.writer.Store(nil)
+	}
+	l.config.Store(&c)
+	l.table.SetProducersMax(c.ProducersMax)
+	l.front.Follow(ruleFor(c.Durability, l.o.Replicated), changed)
+	l.appendMu.Unlock()
+}
+
 // sealing is a rolled segment that is not sealed yet, and the producer state at its end.
 type sealing struct {
 	segment  *segment.Segment
@@ -137,158 +212,4 @@ func (v *view) after(s *segment.Segment) int64 {
 		}
 	}
 	return -1
-}
-
-// Partition returns the partition of this log.
-func (l *Log) Partition() storage.TopicPartition { return l.o.Partition }
-
-// TopicID returns the id of the topic in the journal and the write buffer; see Options.
-//
-// Deprecated: only a store needs this.
-func (l *Log) TopicID() [16]byte { return l.o.TopicID }
-
-// Config returns the current configuration.
-func (l *Log) Config() Config { return *l.config.Load() }
-
-// level returns the current durability of the topic.
-func (l *Log) level() Durability { return l.config.Load().Durability }
-
-// setConfig does the same as SetConfig, also for a log that belongs to a store.
-func (l *Log) setConfig(c Config) {
-	c = c.withDefaults()
-	l.appendMu.LockAfterBriefIO()
-	changed := c.Durability != l.level()
-	if w := l.writer.Load(); w != nil && changed {
-		w.Leave()
-		l.writer.Store(nil)
-	}
-	l.config.Store(&c)
-	l.table.SetProducersMax(c.ProducersMax)
-	l.front.Follow(ruleFor(c.Durability, l.o.Replicated), changed)
-	l.appendMu.Unlock()
-}
-
-// writable returns why the log takes no appends, or nil if it does.
-func (l *Log) writable() error {
-	if l.life.stages.Load() == stageOpened {
-		return nil
-	}
-	return l.whyUnwritable()
-}
-
-// whyUnwritable is the part of writable that appends rarely need, and that is not inlined.
-func (l *Log) whyUnwritable() error {
-	switch {
-	case l.life.ended():
-		return ErrClosed
-	case l.o.ReadOnly:
-		return ErrReadOnly
-	case !l.life.is(stageOpened):
-		return errors.New("log: not recovered yet")
-	}
-	return l.life.latched()
-}
-
-// Failed returns the I/O error that disabled appends, or nil.
-func (l *Log) Failed() error { return l.life.latched() }
-
-// Producers returns the state of every producer that the log remembers, in no particular order. Appends wait
-// meanwhile, so it is meant for tools.
-func (l *Log) Producers() []storage.ProducerInfo {
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
-	return slices.Collect(l.table.All())
-}
-
-// Producer returns the state of the producer with this id. It returns false if the log does not know the id.
-func (l *Log) Producer(id int64) (storage.ProducerInfo, bool) {
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
-	return l.table.Info(id)
-}
-
-// Ongoing returns the ongoing transactions, ordered by their first offsets. Appends wait meanwhile, which can
-// take milliseconds if there are very many.
-func (l *Log) Ongoing() []storage.OngoingTxn {
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
-	return slices.Collect(l.table.Ongoing())
-}
-
-// FirstOngoing returns the ongoing transaction with the lowest first offset, which limits the
-// last stable offset, or false if there is none. Its cost does not depend on the number of
-// transactions.
-func (l *Log) FirstOngoing() (first storage.OngoingTxn, open bool) {
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
-	for t := range l.table.Ongoing() {
-		return t, true
-	}
-	return first, false
-}
-
-// HasOngoing reports whether the producer has an ongoing transaction in this log with this epoch.
-func (l *Log) HasOngoing(p batch.Producer) bool {
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
-	return l.table.HasOngoing(p)
-}
-
-// Guard returns the value for AppendOptions.Guard, which a transaction's first batch in this log needs. Get the
-// guard, have the coordinator confirm that the partition belongs to the transaction, and then append. Any
-// transactional batch or marker of the producer invalidates the guard, so the append fails if the transaction
-// has ended in between.
-//
-// needed is false if the transaction is already ongoing in this log. Set tv2 for a producer that uses version 2
-// of Kafka's transaction protocol.
-func (l *Log) Guard(p batch.Producer, baseSequence int32, tv2 bool) (g storage.Guard, needed bool, err error) {
-	if err := l.writable(); err != nil {
-		return 0, false, err
-	}
-	now := l.coarse()
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
-	if !l.table.HasRoomFor(p.ID) {
-		l.rememberOverLimitLocked(p, baseSequence, now)
-		return 0, false, producerstate.ErrTooManyProducers
-	}
-	g, needed = l.table.Verify(p, baseSequence, tv2, now)
-	return g, needed, nil
-}
-
-// ExpireProducers removes the state of the producers that have been idle for longer than
-// Config.ProducerExpiration, and returns their number. A log from Open does this in the background. It works in
-// small steps, so that appends wait only briefly.
-func (l *Log) ExpireProducers() int {
-	idle := l.config.Load().ProducerExpiration
-	total := l.removeProducers(idle, l.o.Clock.Ago(idle), expiring)
-	if total > 0 {
-		l.event(Event{Kind: EventProducersExpired, Count: total})
-	}
-	return total
-}
-
-// Segments iterates over the segments, oldest first.
-func (l *Log) Segments() iter.Seq[SegmentInfo] {
-	v := l.view.Load()
-	return func(yield func(SegmentInfo) bool) {
-		for i, s := range v.segments {
-			info := SegmentInfo{Base: s.Base, Bytes: s.Size(), Sealed: i < len(v.segments)-1, Path: s.Path(segment.KindLog)}
-			if !yield(info) {
-				return
-			}
-		}
-	}
-}
-
-// SegmentInfo describes one segment.
-type SegmentInfo struct {
-	// Base is the base offset, after which the segment's files are named.
-	Base int64
-	// Bytes is the size of the segment's batches.
-	Bytes int64
-	// Sealed is set if the segment takes no more appends.
-	Sealed bool
-	// Path is the path of the .log file.
-	Path string
 }

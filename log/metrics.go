@@ -1,23 +1,6 @@
 package log
 
-import (
-	"errors"
-	"sync/atomic"
-)
-
-// counters has the counts since the log was opened.
-type counters struct {
-	checkpointedBytes atomic.Int64 // appendedBytes when the last checkpoint began
-
-	appendedBytes, duplicates            atomic.Int64
-	reads, readBytes                     atomic.Int64
-	flushes, rolls, checkpoints, noSpace atomic.Int64
-	indexFallbacks, memoryWaits          atomic.Int64
-	latched                              atomic.Int32
-	freeAtRefusal                        atomic.Int64 // the free bytes of the disk after the last ErrNoSpace
-
-	damage foundDamage
-}
+import "sync/atomic"
 
 // Metrics has the counts and sizes of a log at one moment. The counts of events start at zero when the log is
 // opened.
@@ -62,6 +45,20 @@ type Metrics struct {
 	Damage error
 }
 
+// counters has the counts since the log was opened.
+type counters struct {
+	checkpointedBytes atomic.Int64 // appendedBytes when the last checkpoint began
+
+	appendedBytes, duplicates            atomic.Int64
+	reads, readBytes                     atomic.Int64
+	flushes, rolls, checkpoints, noSpace atomic.Int64
+	indexFallbacks, memoryWaits          atomic.Int64
+	latched                              atomic.Int32
+	freeAtRefusal                        atomic.Int64 // the free bytes of the disk after the last ErrNoSpace
+
+	damage foundDamage
+}
+
 // AppendedBytes returns the number of bytes appended since the log was opened. It takes
 // no lock.
 func (l *Log) AppendedBytes() int64 { return l.metrics.appendedBytes.Load() }
@@ -91,15 +88,4 @@ func (l *Log) Metrics() Metrics {
 	m.Producers, m.ProducerBytes, m.ProducersEvicted = l.table.Len(), l.table.Bytes(), int64(l.table.Evicted())
 	_, m.OpenTransactions = l.table.FirstUndecided()
 	return m
-}
-
-// joinClose retires the segments of v and joins their errors to err.
-func joinClose(err error, v *view) error {
-	if v == nil {
-		return err
-	}
-	for _, s := range v.segments {
-		err = errors.Join(err, s.Retire())
-	}
-	return err
 }

@@ -4,39 +4,134 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/log/storage"
 )
+
+// Owner has the methods that Options.Owned takes from a log, for the program that loaded it. On
+// the log of a store they return ErrOwned or do nothing.
+//
+// Deprecated: load the log without Options.Owned, and use the methods of Log.
+type Owner struct{ *Log }
+
+// Own returns the Owner of a log.
+//
+// Deprecated: see Owner.
+func Own(l *Log, _ struct{}) Owner { return Owner{l} }
 
 // ErrOwned reports that the log belongs to a store, and that only the store may close, freeze
 // or configure it.
 var ErrOwned = errors.New("log: the log belongs to a store: use the methods of the store")
 
-// Close makes all appends durable, writes the indexes, the producer snapshot, the leader epochs and the points,
-// and unlocks the directory. Only a program that keeps the points itself needs the returned ones. Waiting
-// calls, and a second Close, get ErrClosed.
-//
-// On a full disk, Close leaves out the files that do not fit, and the next recovery rebuilds them. That is no error,
-// unless the program keeps the points itself. It then gets ErrNoSpace, and must not set Options.Clean next time.
-//
-// If an I/O error has disabled appends, Close only closes the files, and returns that error. For a log of a
-// store it returns ErrOwned, so close the store instead.
-func (l *Log) Close(ctx context.Context) (Points, error) {
-	return finished(ctx, l, func() (Points, error) {
-		if l.o.Owned {
-			return l.Points(), ErrOwned
-		}
-		return l.shut(ctx)
-	})
+// Append does the same as Log.Append; in the program's own log also for a state topic.
+func (o Owner) Append(ctx context.Context, b batch.Batch, options AppendOptions) (a Appended, err error) {
+	err = o.AppendTo(ctx, &a, b, &options, owner.Built{})
+	return a, err
 }
 
-// Abandon closes the files without writing anything, and unlocks the directory. Use it after an I/O error, or
-// before you remove the directory. Waiting calls get ErrClosed. For a log of a store it returns ErrOwned.
-func (l *Log) Abandon() error {
-	if l.o.Owned {
-		return ErrOwned
+// AppendTo does the same as Append, and stores the result in *a.
+//
+// Deprecated: only a store needs this.
+func (o Owner) AppendTo(ctx context.Context, a *Appended, b batch.Batch, options *AppendOptions, _ owner.Built) error {
+	if err := o.Log.stateOfStore(); err != nil {
+		return err
 	}
-	return l.abandon()
+	return o.appendBatch(ctx, a, b, options, owner.Built{})
+}
+
+// Close does the same as Log.Close.
+func (o Owner) Close(ctx context.Context) (Points, error) {
+	if err := o.Log.storeOnly(); err != nil {
+		return Points{}, err
+	}
+	return o.shut(ctx)
+}
+
+// Abandon does the same as Log.Abandon.
+func (o Owner) Abandon() error { return o.do(held.Abandon) }
+
+// Unseat does the same as Log.Unseat.
+func (o Owner) Unseat() error { return o.do(held.Unseat) }
+
+// StopAppends does the same as Log.StopAppends.
+func (o Owner) StopAppends() {
+	if o.Log.storeOnly() == nil {
+		held{o.Log}.StopAppends()
+	}
+}
+
+// SetConfig does the same as Log.SetConfig.
+func (o Owner) SetConfig(c Config) {
+	if o.Log.storeOnly() == nil {
+		o.setConfig(c)
+	}
+}
+
+// Freeze makes appends wait until Thaw. It waits for another Freeze to end, unless ctx ends
+// first.
+func (o Owner) Freeze(ctx context.Context) error {
+	return o.do(func(h held) error { return h.Freeze(ctx) })
+}
+
+// Thaw ends a Freeze.
+func (o Owner) Thaw() {
+	if o.Log.storeOnly() == nil {
+		o.thaw()
+	}
+}
+
+// Ended reports whether the log is closed, or refuses appends because it will be.
+func (o Owner) Ended() bool { return held{o.Log}.Ended() }
+
+// Frozen reports whether a Freeze keeps appends out. The configuration may have changed
+// when it ends.
+func (o Owner) Frozen() bool { return held{o.Log}.Frozen() }
+
+// BeginCopy begins a copy; see Copy. Until Copy.End the log removes no segments and no producer
+// snapshots, unless the disk is full. For the log of a store Copy.Write returns ErrOwned: use
+// Store.Snapshot.
+func (o Owner) BeginCopy() *Copy {
+	if err := o.Log.storeOnly(); err != nil {
+		return &Copy{log: o.Log, refused: err}
+	}
+	return o.beginCopy()
+}
+
+// Refusals returns the refused batches that the log expects to be sent again, for the log that
+// replaces it.
+//
+// Deprecated: only a store needs this.
+func (o Owner) Refusals() producerstate.Refusals { return held{o.Log}.Refusals() }
+
+// Stalled returns what the longest waiting operation waits for, and since when. now is the
+// time since a fixed moment, and above 0. A wait counts from the first call that saw it. A store
+// reports that itself, with EventStalled.
+func (o Owner) Stalled(now time.Duration) (on WaitsFor, since time.Duration) {
+	if o.Log.storeOnly() != nil {
+		return WaitsForNothing, now
+	}
+	return held{o.Log}.Stalled(now)
+}
+
+// ShowEnded makes a read-only log show a decided transaction as ended, as the marker will
+// that recovery appends. It changes nothing on disk. Errors: ErrClosed, ErrNotReadOnly.
+func (o Owner) ShowEnded(m batch.Marker) error {
+	return o.do(func(h held) error { return h.ShowEnded(m) })
+}
+
+// ShownEnds returns the markers of ShowEnded for transactions that were ongoing here.
+func (o Owner) ShownEnds() []batch.Marker { return held{o.Log}.ShownEnds() }
+
+// do calls f unless the log is that of a store.
+func (o Owner) do(f func(held) error) error {
+	if err := o.Log.storeOnly(); err != nil {
+		return err
+	}
+	return f(held{o.Log})
 }
 
 // Unseat writes the write buffer to the segment as far as possible, and releases its memory if
@@ -66,37 +161,6 @@ func (l *Log) Thaw() {
 	if !l.o.Owned {
 		l.thaw()
 	}
-}
-
-// StopAppends makes new appends fail with ErrClosed; call Close next. On a log of a store it
-// does nothing.
-//
-// Deprecated: only a store needs this.
-func (l *Log) StopAppends() {
-	if !l.o.Owned {
-		_ = l.refuseAppends(context.Background()) // fails with its context only
-	}
-}
-
-// SetConfig changes the configuration for all later operations. After a change to DurabilityFsync, earlier
-// appends may be visible without being on the disk until the next flush. After a change to DurabilityOS,
-// readers at once see the records that were waiting for a flush.
-//
-// If Open or Load would refuse c, the log keeps its configuration, and reports an event with ErrInvalidOptions.
-// For a log of a store SetConfig does nothing, so use Store.AlterTopic instead.
-func (l *Log) SetConfig(c Config) {
-	if l.o.Owned {
-		return
-	}
-	validate := c.validate
-	if l.o.isFromOpen {
-		validate = c.validateStrictly
-	}
-	if err := validate(); err != nil {
-		l.reportMaintenance("configuration", fmt.Errorf("%w: %w", ErrInvalidOptions, err))
-		return
-	}
-	l.setConfig(c)
 }
 
 // checkNotInternalTopic returns an error if programs must not append to the log. A record in a state topic

@@ -128,12 +128,6 @@ type deferredSyncs struct {
 	timeIndex bool // of the active segment
 }
 
-// unsettle records syncs for later.
-func (p *postponed) unsettle(d deferredSyncs) {
-	p.deferredSyncs = d
-	p.unsettled.Store(true)
-}
-
 // runDeferredSyncs makes the syncs that recovery has left, if any. The caller must hold maintainMu.
 func (l *Log) runDeferredSyncs() error {
 	if !l.postponed.unsettled.Load() {

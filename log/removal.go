@@ -1,6 +1,7 @@
 package log
 
 import (
+	"context"
 	"errors"
 	"slices"
 
@@ -15,6 +16,14 @@ type removal struct {
 	entered  []int64            // starts that are being recorded, and that readers may not see yet
 	finished int64              // the highest start that a pass has recorded
 	starved  bool               // the last removal has kept segments for lack of space
+}
+
+// deleteBelow runs a pass for this log alone. Unlike the other methods, it locks maintainMu itself.
+func (r *removal) deleteBelow(ctx context.Context, offset int64, superseded bool) (int64, error) {
+	l := r.log
+	pass := startPass{choose: func(_ int, m *startMove) (int64, error) { return m.deleteBelow(offset, superseded) }}
+	err := pass.run(ctx, []*Log{l})[0].err
+	return l.front.LogStart(), err
 }
 
 // show raises the start that readers see.

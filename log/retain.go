@@ -40,14 +40,6 @@ func (l *Log) DeleteSuperseded(ctx context.Context, offset int64) (int64, error)
 	return held{l}.DeleteSuperseded(ctx, offset)
 }
 
-// deleteBelow runs a pass for this log alone. Unlike the other methods, it locks maintainMu itself.
-func (r *removal) deleteBelow(ctx context.Context, offset int64, superseded bool) (int64, error) {
-	l := r.log
-	pass := startPass{choose: func(_ int, m *startMove) (int64, error) { return m.deleteBelow(offset, superseded) }}
-	err := pass.run(ctx, []*Log{l})[0].err
-	return l.front.LogStart(), err
-}
-
 // Retain applies retention once, and returns the number of segments that it has removed. A log from Open does
 // this in the background. Retain removes the oldest segments if they lie before the log start, or exceed
 // Config.RetentionBytes or Config.RetentionAge.

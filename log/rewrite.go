@@ -15,10 +15,6 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
-// byteRange is a range of bytes [from, to) in the segment at base that can be read, but may be
-// missing on the disk, because an earlier process may have failed to sync it.
-type byteRange struct{ base, from, to int64 }
-
 // postponed has what recovery left for later, to serve sooner or for lack of space. Until it is
 // done, no flush moves the durable frontier. Its fields are written with maintainMu held.
 type postponed struct {
@@ -28,7 +24,32 @@ type postponed struct {
 	unsettled     atomic.Bool // the deferred syncs have not run
 }
 
+// byteRange is a range of bytes [from, to) in the segment at base that can be read, but may be
+// missing on the disk, because an earlier process may have failed to sync it.
+type byteRange struct{ base, from, to int64 }
+
 func (p *postponed) isOwed() bool { return p.any.Load() || p.unsettled.Load() }
+
+// unsettle records syncs for later.
+func (p *postponed) unsettle(d deferredSyncs) {
+	p.deferredSyncs = d
+	p.unsettled.Store(true)
+}
+
+// cut drops the ranges that a truncation at byte pos of the segment at base removes.
+func (p *postponed) cut(base, pos int64) {
+	for i := range p.ranges {
+		if s := &p.ranges[i]; s.base == base {
+			s.to = max(min(s.to, pos), s.from)
+		}
+	}
+	p.ranges = slices.DeleteFunc(p.ranges, func(s byteRange) bool { return s.base > base })
+}
+
+// Postponed reports whether the next checkpoint has to rewrite something that recovery left.
+//
+// Deprecated: only a store needs this.
+func (l *Log) Postponed() bool { return l.postponed.any.Load() }
 
 // rewrite writes the batches above the recovery point again in place; see vfs.Rewrite. It omits the
 // pieces that Recover has just written.
@@ -227,11 +248,6 @@ func (f rewriting) ReadAt(b []byte, pos int64) (int, error) {
 	return n, readErr
 }
 
-// Postponed reports whether the next checkpoint has to rewrite something that recovery left.
-//
-// Deprecated: only a store needs this.
-func (l *Log) Postponed() bool { return l.postponed.any.Load() }
-
 // catchUp does what recovery left. The caller must hold maintainMu.
 func (l *Log) catchUp(ctx context.Context) error {
 	p := &l.postponed
@@ -274,14 +290,4 @@ func (l *Log) catchUpContext(ctx context.Context) error {
 	return l.finish(ctx, func() error {
 		return l.withMaintainLock(ctx, func() error { return l.catchUp(context.WithoutCancel(ctx)) })
 	})
-}
-
-// cut drops the ranges that a truncation at byte pos of the segment at base removes.
-func (p *postponed) cut(base, pos int64) {
-	for i := range p.ranges {
-		if s := &p.ranges[i]; s.base == base {
-			s.to = max(min(s.to, pos), s.from)
-		}
-	}
-	p.ranges = slices.DeleteFunc(p.ranges, func(s byteRange) bool { return s.base > base })
 }

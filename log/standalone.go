@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"weak"
 
@@ -34,6 +36,51 @@ type standalone struct {
 	taken *logdir.Lock // lock, also after its release; it is set before the log is opened, and needs no mutex
 
 	spare atomic.Pointer[logdir.Spare] // set by recovery; nil unless the log reserves space itself
+}
+
+// Record implements Checkpoints.
+func (s *standalone) Record(_ context.Context, _ storage.TopicPartition, p Points) error {
+	return s.write(p, false)
+}
+
+func (s *standalone) write(p Points, closed bool) error {
+	return s.points.Write(logdir.Points{LogStart: p.LogStart, RecoveryPoint: p.RecoveryPoint, HighWatermark: p.HighWatermark,
+		Replicated: s.isReplicated, Closed: closed})
+}
+
+// recordClose stores the points of a closed log, unless the caller keeps them.
+func (s *standalone) recordClose(p Points, isClean bool) error {
+	if s.points == nil {
+		return nil
+	}
+	err := s.write(p, isClean)
+	if err != nil && !vfs.IsFull(err) { // On a full disk the earlier points stay, and they are still true.
+		return fmt.Errorf("record the points: %w", err)
+	}
+	return nil
+}
+
+// release ends the goroutines and unlocks the directory. The log must not change its files afterwards.
+func (s *standalone) release() error {
+	if s.stop != nil {
+		s.stop()
+	}
+	s.spare.Load().Close()
+	lock := s.lock
+	if lock == nil {
+		return nil
+	}
+	s.lock = nil
+	lockHolders.Delete(weak.Make(lock))
+	return lock.Release()
+}
+
+// checkpoints returns what makes the points of the log durable, or nil if that is left to the caller.
+func (l *Log) checkpoints() Checkpoints {
+	if l.alone.points != nil {
+		return &l.alone
+	}
+	return l.o.Checkpoints
 }
 
 // isInStore reports whether a store describes the log, and has therefore locked the directory around it.
@@ -78,19 +125,6 @@ func (o *Options) lockDir() (*logdir.Lock, error) {
 	return lock, nil
 }
 
-// checkDir disables appends if the log has lost its directory. Files are created, replaced and removed by their
-// paths, so every operation that does so calls it first. The caller must not hold appendMu.
-func (l *Log) checkDir() error {
-	err := l.alone.taken.Check()
-	if err == nil {
-		return nil
-	}
-	if l.life.is(stageClosed) { // The log has given up its lock.
-		return ErrClosed
-	}
-	return l.unwritten("write to", vfs.NoSpace(err))
-}
-
 // checkParent returns an error if the directory is a partition of a store, and must be left to that store.
 func (o *Options) checkParent() error {
 	parent, err := logdir.FindParent(o.FS, o.Dir)
@@ -106,6 +140,60 @@ func (o *Options) checkParent() error {
 		return parent.CheckStopped()
 	}
 	return nil // The program manages a directory in Kafka's format, and may hold its lock.
+}
+
+// checkDir disables appends if the log has lost its directory. Files are created, replaced and removed by their
+// paths, so every operation that does so calls it first. The caller must not hold appendMu.
+func (l *Log) checkDir() error {
+	err := l.alone.taken.Check()
+	if err == nil {
+		return nil
+	}
+	if l.life.is(stageClosed) { // The log has given up its lock.
+		return ErrClosed
+	}
+	return l.unwritten("write to", vfs.NoSpace(err))
+}
+
+// lockHolders has the logs of this process that have locked their directories. A program may go on reading a log
+// that has failed while it opens the directory again, so the new log takes the lock from the failed one.
+//
+// The lock is not released at the failure itself, because a write to a failing disk may still be running then. The
+// pointers are weak, so that the files of a log that was never closed are still closed when it is collected.
+var lockHolders sync.Map // from weak.Pointer[logdir.Lock] to weak.Pointer[Log]
+
+// holdLock gives l the lock on its directory.
+func (l *Log) holdLock(lock *logdir.Lock) {
+	l.alone.lock = lock
+	l.alone.taken = lock
+	lockHolders.Store(weak.Make(lock), weak.Make(l))
+}
+
+// unlockFailed releases the lock that a failed log of this process has on a directory.
+func unlockFailed(dir string) {
+	for key, holder := range lockHolders.Range {
+		switch l := holder.(weak.Pointer[Log]).Value(); {
+		case l == nil:
+			lockHolders.Delete(key)
+		case l.life.latched() != nil && filepath.Clean(l.o.Dir) == filepath.Clean(dir):
+			_ = l.unlockAfterFailure() // If the lock is still held, the caller's next attempt reports that.
+		}
+	}
+}
+
+// unlockAfterFailure waits for the operations that began before the failure, and then unlocks the directory.
+func (l *Log) unlockAfterFailure() error {
+	l.maintainMu.Lock()
+	defer l.maintainMu.Unlock()
+	l.advance.end()
+	l.flushMu.Lock()
+	defer l.flushMu.Unlock()
+	l.appendMu.LockAfterBriefIO()
+	l.appendMu.Unlock()
+	for _, s := range l.view.Load().segments {
+		s.EndGrowth()
+	}
+	return l.alone.release()
 }
 
 // errChanged is the error of a recovery or a repair whose plan is outdated.
@@ -244,47 +332,49 @@ func (p *loader) storePoints(ctx context.Context) error {
 	return vfs.NoSpace(file.Write(logdir.Points{LogStart: file.Points.LogStart, Closed: true}))
 }
 
-// checkpoints returns what makes the points of the log durable, or nil if that is left to the caller.
-func (l *Log) checkpoints() Checkpoints {
-	if l.alone.points != nil {
-		return &l.alone
-	}
-	return l.o.Checkpoints
-}
+// This file uses the space that a log which stores its own points reserves for a full disk; see logdir.Spare.
+// Recovery gets all of that space, and a pass that raises the log start gets it when a step finds no other.
 
-// Record implements Checkpoints.
-func (s *standalone) Record(_ context.Context, _ storage.TopicPartition, p Points) error {
-	return s.write(p, false)
-}
-
-func (s *standalone) write(p Points, closed bool) error {
-	return s.points.Write(logdir.Points{LogStart: p.LogStart, RecoveryPoint: p.RecoveryPoint, HighWatermark: p.HighWatermark,
-		Replicated: s.isReplicated, Closed: closed})
-}
-
-// recordClose stores the points of a closed log, unless the caller keeps them.
-func (s *standalone) recordClose(p Points, isClean bool) error {
-	if s.points == nil {
+// openSpare is the first step of a recovery. If the caller keeps the points from now on, it frees the space for good.
+func (p *loader) openSpare() error {
+	l := p.log
+	switch {
+	case p.pointsFile == nil:
 		return nil
+	case p.given.keepsPoints():
+		return logdir.RemoveSpare(p.source.FS, l.o.Dir)
 	}
-	err := s.write(p, isClean)
-	if err != nil && !vfs.IsFull(err) { // On a full disk the earlier points stay, and they are still true.
-		return fmt.Errorf("record the points: %w", err)
-	}
-	return nil
+	spare, err := logdir.OpenSpare(l.alone.lock)
+	l.alone.spare.Store(spare)
+	return err
 }
 
-// release ends the goroutines and unlocks the directory. The log must not change its files afterwards.
-func (s *standalone) release() error {
-	if s.stop != nil {
-		s.stop()
+// withReserve runs a step that is needed to free space. After ErrNoSpace it repeats the step with the space that the
+// store or the log itself has reserved. The caller must call regainSpare after its last step.
+func (l *Log) withReserve(do func() error) error {
+	return l.withSpare(func() error { return l.o.Workers.withReserve(do) })
+}
+
+// withSpare is withReserve with the log's own space only.
+func (l *Log) withSpare(do func() error) error {
+	for tries := 1; ; tries++ {
+		err := do()
+		if !vfs.IsFull(err) || tries == reserveTries {
+			return err
+		}
+		released, releaseErr := l.alone.spare.Load().Release()
+		if releaseErr != nil {
+			return errors.Join(err, releaseErr)
+		}
+		if !released {
+			return err
+		}
 	}
-	s.spare.Load().Close()
-	lock := s.lock
-	if lock == nil {
-		return nil
+}
+
+// regainSpare reserves the log's own space again. Whatever it does not get, the next pass of retention tries again.
+func (l *Log) regainSpare() {
+	if err := l.alone.spare.Load().Regain(); err != nil {
+		l.reportMaintenance(logdir.SpareName, err)
 	}
-	s.lock = nil
-	lockHolders.Delete(weak.Make(lock))
-	return lock.Release()
 }

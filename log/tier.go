@@ -36,50 +36,6 @@ func (t *tiering) NoteUploads() { t.on.Store(true) }
 // checkpoint file says, which has no checksum.
 func (t *tiering) StartRose() bool { return t.log.front.LogStart() > t.log.opening.start }
 
-// upload is a pinned range of whole batches that no longer changes. The caller releases Batches.
-type upload struct {
-	Base, Next int64
-	Batches    span
-	Aborted    []index.AbortedTxn // all that overlap the range, wherever their markers are
-}
-
-// span is the regions of consecutive segments, read as one.
-type span []*Region
-
-// Bytes returns the size of all regions.
-func (s span) Bytes() (bytes int64) {
-	for _, r := range s {
-		bytes += r.Bytes
-	}
-	return bytes
-}
-
-// ReadAt implements io.ReaderAt.
-func (s span) ReadAt(b []byte, pos int64) (n int, err error) {
-	for _, r := range s {
-		if pos >= r.Bytes {
-			pos -= r.Bytes
-			continue
-		}
-		want := int(min(int64(len(b)-n), r.Bytes-pos))
-		read, err := r.ReadAt(b[n:n+want], pos)
-		if n, pos = n+read, 0; read < want {
-			return n, err
-		}
-		if n == len(b) {
-			return n, nil
-		}
-	}
-	return n, io.EOF
-}
-
-// Release unpins all regions.
-func (s span) Release() {
-	for _, r := range s {
-		_ = r.Release() // it was only read
-	}
-}
-
 // Pin pins the batches from the one with offset from up to next, where a batch ends. next must
 // not be above the last stable offset. On return the batches and the markers of their transactions are
 // durable, so that no crash can give the local log another content than its copy.
@@ -125,52 +81,6 @@ func (t *tiering) Bytes(from, next int64) (bytes int64, err error) {
 		return err
 	})
 	return bytes, err
-}
-
-// pin pins the batches with the offsets [from, next). After an error nothing is pinned.
-func (t *tiering) pin(v *view, from, next int64) (span, error) {
-	l, i, j := t.log, v.find(from), v.find(next-1)
-	if i < 0 { // retention has removed it
-		return nil, &OffsetError{Requested: from, LogStart: l.front.LogStart(), LogEnd: l.front.LogEnd()}
-	}
-	regions, err := pin(v.segments[i:j+1], from)
-	if err != nil {
-		return nil, err
-	}
-	last := v.segments[j]
-	if len(regions) == 0 || regions[len(regions)-1].Base != last.Base {
-		err = &CorruptionError{File: last.Path(segment.KindLog), Offset: max(from, last.Base), ReadableFrom: next, Err: ErrUnexpectedOffset}
-	} else if r := regions[len(regions)-1]; v.after(last) != next {
-		rest := Region{Bytes: r.Pos + r.Bytes, handle: r.handle} // another node has ended its segment at next
-		err = rest.startAt(last, next)
-		r.Bytes = rest.Pos - r.Pos
-	}
-	if err != nil {
-		span(regions).Release()
-		return nil, err
-	}
-	return regions, nil
-}
-
-// aborted returns the aborted transactions that overlap the offsets [from, next). Unlike
-// Log.Aborted it fails if a marker is lost, since the copy would show that transaction as committed.
-func (t *tiering) aborted(v *view, from, next int64, f Frontiers) ([]index.AbortedTxn, error) {
-	i := v.find(from)
-	s := v.segments[i]
-	if !t.log.isUnchecked(s, from) {
-		return aborted(nil, v.segments[i:], from, next)
-	}
-	known, err := t.log.outcomes(v, i, next, f)
-	if err != nil {
-		return nil, err
-	}
-	if len(known.Lost) > 0 {
-		lost := known.Lost[0]
-		return nil, &CorruptionError{File: s.Path(segment.KindLog), Offset: lost.First, ReadableFrom: -1,
-			Err: fmt.Errorf("the marker of the transaction of producer %d is missing: %w", lost.ProducerID, lost.Err)}
-	}
-	found, _ := known.Aborted.Overlapping(nil, from, next)
-	return found, nil
 }
 
 // fingerprint identifies a batch.
@@ -258,6 +168,121 @@ func (t *tiering) Persist(ctx context.Context) error {
 	return t.locked(ctx, func() error { return t.recordPoints(ctx) })
 }
 
+// The store reads the offsets before the first segment from its bucket. These methods join what it
+// finds there with the log.
+
+// Remote returns the result of a read at offset that has found the batches up to next in a bucket.
+// It copies them. aborted has the aborted transactions that overlap them, and may be nil if there
+// are no batches. at are the frontiers from before the read.
+//
+// Errors: that of the budget.
+func (t *tiering) Remote(at Frontiers, offset, next int64, batches []byte, aborted *index.Txn, o ReadOptions) (*Fetched, error) {
+	if len(batches) > 0 && o.Budget != nil {
+		if err := o.Budget.Take(len(batches)); err != nil {
+			return nil, err
+		}
+	}
+	f := newFetched()
+	f.Frontiers, f.from, f.next = at, offset, next
+	if len(batches) == 0 {
+		return f, nil
+	}
+	f.bytes = f.grow(len(batches))
+	copy(f.bytes, batches)
+	if o.Isolation == ReadCommitted && !o.Replica {
+		f.Aborted, _ = aborted.Overlapping(f.Aborted[:0], offset, next)
+	}
+	t.log.metrics.reads.Add(1)
+	t.log.metrics.readBytes.Add(int64(len(batches)))
+	return f, nil
+}
+
+// IsFiller reports whether a result is one batch without records, which a repair has put in the place of
+// lost ones. The bucket may still have them.
+func (t *tiering) IsFiller(f *Fetched) bool { return f.filler }
+
+// LocalOffsetForTime does the same as Log.OffsetForTime for the local segments, up to bound. The
+// caller must search the offsets before them. decompressedMax is the Limit of batch.Records.
+func (t *tiering) LocalOffsetForTime(ms, bound int64, decompressedMax int) (found TimeOffset, err error) {
+	l := t.log
+	search := timeSearch{log: l, decompressedMax: decompressedMax}
+	err = l.withView(func(v *view) error {
+		found, err = search.offsetForTime(v.segments, ms, l.front.LogStart(), bound)
+		return err
+	})
+	if search.exceeds(err) {
+		return noTimeOffset, err
+	}
+	if _, err := l.checkSearch(found, bound, err); err != nil && !errors.Is(err, ErrRemote) {
+		return noTimeOffset, err
+	}
+	return found, nil
+}
+
+// LocalMaxTimestamp does the same as Log.MaxTimestamp for the local segments, but also returns a
+// record at or above bound. The caller must search the offsets before the segments.
+func (t *tiering) LocalMaxTimestamp(bound int64, decompressedMax int) (found TimeOffset, err error) {
+	l := t.log
+	search := timeSearch{log: l, decompressedMax: decompressedMax}
+	err = l.withView(func(v *view) error {
+		found, err = search.maxTimestamp(v.segments, l.front.LogStart())
+		return err
+	})
+	if search.exceeds(err) {
+		return noTimeOffset, err
+	}
+	if _, err := l.checkSearch(noTimeOffset, bound, err); err != nil && !errors.Is(err, ErrRemote) {
+		return noTimeOffset, err
+	}
+	return found, nil
+}
+
+// pin pins the batches with the offsets [from, next). After an error nothing is pinned.
+func (t *tiering) pin(v *view, from, next int64) (span, error) {
+	l, i, j := t.log, v.find(from), v.find(next-1)
+	if i < 0 { // retention has removed it
+		return nil, &OffsetError{Requested: from, LogStart: l.front.LogStart(), LogEnd: l.front.LogEnd()}
+	}
+	regions, err := pin(v.segments[i:j+1], from)
+	if err != nil {
+		return nil, err
+	}
+	last := v.segments[j]
+	if len(regions) == 0 || regions[len(regions)-1].Base != last.Base {
+		err = &CorruptionError{File: last.Path(segment.KindLog), Offset: max(from, last.Base), ReadableFrom: next, Err: ErrUnexpectedOffset}
+	} else if r := regions[len(regions)-1]; v.after(last) != next {
+		rest := Region{Bytes: r.Pos + r.Bytes, handle: r.handle} // another node has ended its segment at next
+		err = rest.startAt(last, next)
+		r.Bytes = rest.Pos - r.Pos
+	}
+	if err != nil {
+		span(regions).Release()
+		return nil, err
+	}
+	return regions, nil
+}
+
+// aborted returns the aborted transactions that overlap the offsets [from, next). Unlike
+// Log.Aborted it fails if a marker is lost, since the copy would show that transaction as committed.
+func (t *tiering) aborted(v *view, from, next int64, f Frontiers) ([]index.AbortedTxn, error) {
+	i := v.find(from)
+	s := v.segments[i]
+	if !t.log.isUnchecked(s, from) {
+		return aborted(nil, v.segments[i:], from, next)
+	}
+	known, err := t.log.outcomes(v, i, next, f)
+	if err != nil {
+		return nil, err
+	}
+	if len(known.Lost) > 0 {
+		lost := known.Lost[0]
+		return nil, &CorruptionError{File: s.Path(segment.KindLog), Offset: lost.First, ReadableFrom: -1,
+			Err: fmt.Errorf("the marker of the transaction of producer %d is missing: %w", lost.ProducerID, lost.Err)}
+	}
+	found, _ := known.Aborted.Overlapping(nil, from, next)
+	return found, nil
+}
+
 func (t *tiering) recordPoints(ctx context.Context) error {
 	if err := t.log.syncAll(ctx); err != nil {
 		return err
@@ -275,4 +300,48 @@ func (t *tiering) locked(ctx context.Context, do func() error) error {
 		return err
 	}
 	return do()
+}
+
+// upload is a pinned range of whole batches that no longer changes. The caller releases Batches.
+type upload struct {
+	Base, Next int64
+	Batches    span
+	Aborted    []index.AbortedTxn // all that overlap the range, wherever their markers are
+}
+
+// span is the regions of consecutive segments, read as one.
+type span []*Region
+
+// Bytes returns the size of all regions.
+func (s span) Bytes() (bytes int64) {
+	for _, r := range s {
+		bytes += r.Bytes
+	}
+	return bytes
+}
+
+// ReadAt implements io.ReaderAt.
+func (s span) ReadAt(b []byte, pos int64) (n int, err error) {
+	for _, r := range s {
+		if pos >= r.Bytes {
+			pos -= r.Bytes
+			continue
+		}
+		want := int(min(int64(len(b)-n), r.Bytes-pos))
+		read, err := r.ReadAt(b[n:n+want], pos)
+		if n, pos = n+read, 0; read < want {
+			return n, err
+		}
+		if n == len(b) {
+			return n, nil
+		}
+	}
+	return n, io.EOF
+}
+
+// Release unpins all regions.
+func (s span) Release() {
+	for _, r := range s {
+		_ = r.Release() // it was only read
+	}
 }

@@ -8,16 +8,6 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// The limits of upkeep are the defaults of a store.
-const (
-	upkeepInterval = 30 * time.Second
-	upkeepBytes    = 64 << 20
-
-	// The loop looks more often while there are appends, because a fast writer soon reaches upkeepBytes.
-	upkeepTickBusy = 100 * time.Millisecond
-	upkeepTickIdle = time.Second
-)
-
 // upkeep does the periodic work of a log from Open, which a store does for its partitions. Only its goroutine
 // uses it.
 type upkeep struct {
@@ -27,6 +17,16 @@ type upkeep struct {
 	lastRound time.Time
 	lastBytes int64
 }
+
+// The limits of upkeep are the defaults of a store.
+const (
+	upkeepInterval = 30 * time.Second
+	upkeepBytes    = 64 << 20
+
+	// The loop looks more often while there are appends, because a fast writer soon reaches upkeepBytes.
+	upkeepTickBusy = 100 * time.Millisecond
+	upkeepTickIdle = time.Second
+)
 
 func newUpkeep(l *Log) *upkeep { return &upkeep{log: l, lastRound: time.Now()} }
 

@@ -3,10 +3,12 @@ package log
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/log/internal/frontier"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // condition says what ends a sleep in Log.until. In addition, every sleep ends when the log is closed, is
@@ -89,4 +91,63 @@ func (l *Log) runJobsUntil(ctx context.Context, attempt func() error, noSpace er
 			idle = 0
 		}
 	}
+}
+
+// WaitsFor is what an append, a flush or a marker waits for.
+type WaitsFor = storage.WaitsFor
+
+// Reasons of a wait.
+const (
+	WaitsForNothing = storage.WaitsForNothing
+	WaitsForFlush   = storage.WaitsForFlush  // a flush that the disk has not finished
+	WaitsForRoom    = storage.WaitsForRoom   // space in the commit journal, which checkpoints free
+	WaitsForMemory  = storage.WaitsForMemory // memory of the write buffer, which is free after it is written back
+	WaitsForThaw    = storage.WaitsForThaw   // a truncation, a change of level or an unbuffered append that keeps appends out
+	WaitsForSeal    = storage.WaitsForSeal   // rolled segments that are not sealed yet
+	WaitsForMarker  = storage.WaitsForMarker // a partition that accepts no marker, so that a transaction cannot be completed
+)
+
+// stalledOn returns what the longest waiting operation waits for, and since when. now is the
+// time since any fixed moment, and must be above 0. The caller calls it regularly. A wait is
+// measured from the first call that saw it, so that waiting operations need not read the clock.
+func (l *Log) stalledOn(now time.Duration) (on WaitsFor, since time.Duration) {
+	on, since = l.front.LongestWait(now)
+	if j := l.journal(); on == WaitsForFlush && j != nil && j.LacksRoom() {
+		on = WaitsForRoom
+	}
+	return on, since
+}
+
+// finish runs an operation that waits for the disk. If ctx ends first, the operation
+// continues in the background and finish returns ErrOutcomeUnknown.
+func (l *Log) finish(ctx context.Context, do func() error) error {
+	done, err := l.run(ctx, do)
+	if !done {
+		return fmt.Errorf("%w: the operation continues in the background: %w", ErrOutcomeUnknown, err)
+	}
+	return err
+}
+
+// run is wait.Run. If the workers are run manually, do runs on this goroutine, so that a
+// simulation is deterministic.
+func (l *Log) run(ctx context.Context, do func() error) (done bool, err error) {
+	if l.o.Workers.isManual() {
+		return true, do()
+	}
+	return wait.Run(ctx, do)
+}
+
+// finished does the same as finish for an operation with a result. It returns the zero value if
+// the operation continues in the background.
+func finished[T any](ctx context.Context, l *Log, do func() (T, error)) (T, error) {
+	result := new(T) // written by the operation, which may still run after finished returned
+	var none T
+	done, err := l.run(ctx, func() (err error) {
+		*result, err = do()
+		return err
+	})
+	if !done {
+		return none, fmt.Errorf("%w: the operation continues in the background: %w", ErrOutcomeUnknown, err)
+	}
+	return *result, err
 }

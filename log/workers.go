@@ -2,11 +2,16 @@ package log
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"maps"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/basics/work"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/log/internal/frontier"
@@ -69,9 +74,6 @@ func newWorkers(shards int) *Workers {
 	return w
 }
 
-// isManual reports whether the workers have no goroutines. w may be nil.
-func (w *Workers) isManual() bool { return w != nil && w.stop == nil }
-
 // Run does the pending work of manual workers in a fixed order.
 func (w *Workers) Run() {
 	w.flushes.RunDue()
@@ -82,6 +84,12 @@ func (w *Workers) Run() {
 	w.advances.shrinkQuiet()
 }
 
+// Tick sets the coarse time for the logs. Call it about once per second. Without it, logs
+// read their own clock.
+//
+// Deprecated: only a store needs this.
+func (w *Workers) Tick(now time.Time) { w.clock.Store(now.UnixMilli()) }
+
 // Close stops the goroutines and waits for them. Close the logs afterwards: their Close
 // does the remaining work.
 func (w *Workers) Close() {
@@ -90,6 +98,9 @@ func (w *Workers) Close() {
 		w.group.Wait()
 	}
 }
+
+// isManual reports whether the workers have no goroutines. w may be nil.
+func (w *Workers) isManual() bool { return w != nil && w.stop == nil }
 
 // jobs is the background work of one log. Without Workers, all are nil and never run.
 type jobs struct {
@@ -118,12 +129,6 @@ func (w *Workers) jobsOf(l *Log) jobs {
 	}
 }
 
-// Tick sets the coarse time for the logs. Call it about once per second. Without it, logs
-// read their own clock.
-//
-// Deprecated: only a store needs this.
-func (w *Workers) Tick(now time.Time) { w.clock.Store(now.UnixMilli()) }
-
 // coarse returns the time in ms with a precision of about a second. Reading the clock
 // would cost as much as the rest of a small append.
 func (l *Log) coarse() int64 {
@@ -133,4 +138,125 @@ func (l *Log) coarse() int64 {
 		}
 	}
 	return l.o.Now().UnixMilli()
+}
+
+// memoryWork is the part of Workers for write buffers. It writes them to the segments in large pieces while
+// appends continue. When no memory is left, it releases that of idle logs.
+type memoryWork struct {
+	shards       []*writeShard
+	holders      atomic.Int64                // logs that have memory
+	untilReclaim atomic.Int64                // calls of noteUnbuffered before the next one asks for memory
+	freed        atomic.Pointer[wait.Signal] // of the journal's write buffer; nil until a log has joined the journal
+}
+
+func (m *memoryWork) addShard() {
+	queue := work.NewQueue(0, func(err error) bool { return err == errMemoryAwaited || isTemporary(err) })
+	s := &writeShard{queue: queue, holders: map[*Log]struct{}{}}
+	s.reclaim = s.queue.NewJob(func() error {
+		if s.releaseBuffers(); m.freed.Load().IsAwaited() {
+			return errMemoryAwaited
+		}
+		return nil
+	})
+	m.shards = append(m.shards, s)
+}
+
+// shardOf returns the shard of a log. The partitions of a topic take turns.
+func (m *memoryWork) shardOf(l *Log) *writeShard {
+	return m.shards[(uint(l.o.TopicID[15])+uint(l.o.Partition.Index))%uint(len(m.shards))]
+}
+
+// writeShard is the work of one goroutine. A log always belongs to the same shard, so a write that
+// blocks holds up only the logs of that one.
+type writeShard struct {
+	queue   *work.Queue
+	reclaim *work.Job // calls releaseBuffers
+
+	mu      sync.Mutex // leaf
+	holders map[*Log]struct{}
+}
+
+// writeShards returns the number of shards. Writing a byte back takes about as long as appending
+// it, so half of the processors can keep up with the other half.
+func writeShards() int { return min(max(runtime.GOMAXPROCS(0)/2, 2), 16) }
+
+// releaseBuffers releases as much memory of the shard's logs as possible, in a reproducible order.
+func (s *writeShard) releaseBuffers() {
+	s.mu.Lock()
+	holders := slices.Collect(maps.Keys(s.holders))
+	s.mu.Unlock()
+	slices.SortFunc(holders, func(a, b *Log) int { return a.o.Partition.Compare(b.o.Partition) })
+	for _, l := range holders {
+		_ = l.releaseBuffer() // The log reports its own failure, and keeps its memory during a shortage.
+		l.o.Files.SyncAndClose(nil)
+	}
+}
+
+// errMemoryAwaited keeps the job that reclaims memory in its queue.
+var errMemoryAwaited = errors.New("log: appends still wait for memory")
+
+// errMemoryFull is the error of an append that would wait for memory until the disk has space.
+var errMemoryFull = fmt.Errorf("%w: the write buffer is full, and the disk has no space for its contents", ErrNoSpace)
+
+// setHolder records whether a log has memory.
+func (w *Workers) setHolder(l *Log, holds bool) {
+	s := w.memory.shardOf(l)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	before := len(s.holders)
+	if holds {
+		s.holders[l] = struct{}{}
+	} else {
+		delete(s.holders, l)
+	}
+	w.memory.holders.Add(int64(len(s.holders) - before))
+}
+
+// releaseMemory releases as much memory as possible, on the caller's goroutine.
+func (w *Workers) releaseMemory() {
+	for _, s := range w.memory.shards {
+		s.releaseBuffers()
+	}
+}
+
+// requestMemory has as much memory as possible released in the background.
+func (w *Workers) requestMemory() {
+	for _, s := range w.memory.shards {
+		s.reclaim.Schedule()
+	}
+}
+
+// requestMemoryIfAwaited is called when a log may be able to release more than before. w may be nil.
+func (w *Workers) requestMemoryIfAwaited() {
+	if w != nil && w.memory.freed.Load().IsAwaited() {
+		w.requestMemory()
+	}
+}
+
+// askForMemory is the request of lackMemory.
+func (l *Log) askForMemory(ctx context.Context) error {
+	j := l.journal()
+	if j == nil { // The durability mode has changed, so the append may no longer need memory.
+		return nil
+	}
+	l.metrics.memoryWaits.Add(1)
+	j.StartFlush(ctx) // Only what the journal holds can be written back.
+	l.o.Workers.requestMemory()
+	if l.shortage() != nil {
+		return errMemoryFull
+	}
+	return wait.ErrBlocked
+}
+
+// unbufferedPerHolder is how many appends at DurabilityOS may go to their segment, for each log that
+// has memory, before all of these must release it. Releasing costs each of them a write, and
+// gains nothing while they are busy.
+const unbufferedPerHolder = 16
+
+// noteUnbuffered records that an append found no memory, and went to its segment.
+func (w *Workers) noteUnbuffered() {
+	if m := &w.memory; m.untilReclaim.Add(-1) < 0 {
+		m.untilReclaim.Store(unbufferedPerHolder * m.holders.Load())
+		w.requestMemory()
+	}
 }
