@@ -7,13 +7,14 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/partition/cleaner"
+	"github.com/oncelog/oncelog/internal/partition/eventlog"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/partition/topic"
-	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Catalog is an open data directory.
@@ -66,6 +67,48 @@ type Catalog struct {
 	inDoubt atomic.Bool        // a write of the manifest failed, and the file may differ. Also read without the lock
 }
 
+// Dir returns the absolute path of the data directory.
+func (c *Catalog) Dir() string { return c.dir }
+
+// FS returns the file system of the directory. It refuses changes once the directory has been moved or removed.
+func (c *Catalog) FS() vfs.FS { return c.o.Log.FS }
+
+// Background returns the context of background work. It ends when Close begins.
+func (c *Catalog) Background() context.Context { return c.background }
+
+// Sync returns once everything that was appended before the call is on the device. It skips
+// partitions that were refused at opening and those that are deleted during the call. For a
+// failed partition it returns the error.
+func (c *Catalog) Sync(ctx context.Context) error {
+	if c.o.ReadOnly {
+		return log.ErrReadOnly
+	}
+	list := c.all()
+	return inParallel(len(list), c.o.Parallelism, func(i int) error {
+		if list[i].log == nil {
+			return nil
+		}
+		err := list[i].log.Sync(ctx)
+		if errors.Is(err, log.ErrClosed) && !c.current(list[i]) {
+			return nil // deleted, or opened again, which synced it
+		}
+		return err
+	})
+}
+
+// syncParallelism is how many logs are synced at the same time. It does not depend on the number
+// of processors, because the device combines the flushes that wait for it.
+const syncParallelism = 32
+
+// SyncLogs waits until everything that was appended to the logs before the call is on the device.
+func (c *Catalog) SyncLogs(ctx context.Context, logs []*log.Log) error {
+	limit := withinDescriptors(syncParallelism)
+	if c.o.Parallelism == 1 || len(logs) == 1 {
+		limit = 1
+	}
+	return inParallel(len(logs), limit, func(i int) error { return logs[i].Sync(ctx) })
+}
+
 // own returns the owner's methods of a log, which only its store may call.
 var own = hook.Log
 
@@ -94,62 +137,33 @@ func (c *Catalog) placeLocked(list ...*partition) {
 	c.partitionMap.place(list...)
 }
 
-// Sync returns once everything that was appended before the call is on the device. It skips
-// partitions that were refused at opening and those that are deleted during the call. For a
-// failed partition it returns the error.
-func (c *Catalog) Sync(ctx context.Context) error {
-	if c.o.ReadOnly {
-		return log.ErrReadOnly
+// Event is something that an operator or the embedding program may want to know.
+type Event = storage.Event
+
+// logEvent passes on an event of a log, which has already written it to the logger.
+func (c *Catalog) logEvent(e log.Event) {
+	if c.member != nil && e.Kind == log.EventLatched { // opening again cuts the log, and its entries are applied again
+		_ = c.member.fail(e.Err)
 	}
-	list := c.all()
-	return inParallel(len(list), c.o.Parallelism, func(i int) error {
-		if list[i].log == nil {
-			return nil
-		}
-		err := list[i].log.Sync(ctx)
-		if errors.Is(err, log.ErrClosed) && !c.current(list[i]) {
-			return nil // deleted, or opened again, which synced it
-		}
-		return err
-	})
+	if c.o.Events == nil {
+		return
+	}
+	c.o.Events(Event{Kind: storage.EventKind(e.Kind), Partition: e.Partition, File: e.File, From: e.From, To: e.To,
+		Bytes: e.Bytes, Count: e.Count, ValidAfter: e.ValidAfter, Unacknowledged: e.Unacknowledged, Err: e.Err})
 }
 
-// CheckpointWrites returns how often the checkpoint files were written.
-func (c *Catalog) CheckpointWrites() int64 {
-	if c.checkpoints == nil {
-		return 0
+// Report reports an event on behalf of a package that uses the catalog.
+func (c *Catalog) Report(e Event) { c.event(e) }
+
+// event calls Options.Events and writes to the logger. The caller may hold no lock except
+// changeMu.
+func (c *Catalog) event(e Event) {
+	eventlog.Write(c.o.Log.Logger, e)
+	if c.o.Events != nil {
+		c.o.Events(e)
 	}
-	c.checkpoints.Mu.Lock()
-	defer c.checkpoints.Mu.Unlock()
-	return c.checkpoints.Writes
-}
-
-// JournalStats returns the counts of the commit journal, which are zero if it is not running.
-func (c *Catalog) JournalStats() (stats wal.Stats) {
-	if j := c.journal(); j != nil {
-		stats = j.Stats()
+	// The cleaner and retention read segments without Log.Read.
+	if (e.Kind == storage.EventCompactionFailed || e.Kind == storage.EventMaintenanceFailed) && e.Partition.Topic != "" {
+		c.member.ReadFailed(e.Partition, e.Err)
 	}
-	return stats
 }
-
-// syncParallelism is how many logs are synced at the same time. It does not depend on the number
-// of processors, because the device combines the flushes that wait for it.
-const syncParallelism = 32
-
-// SyncLogs waits until everything that was appended to the logs before the call is on the device.
-func (c *Catalog) SyncLogs(ctx context.Context, logs []*log.Log) error {
-	limit := withinDescriptors(syncParallelism)
-	if c.o.Parallelism == 1 || len(logs) == 1 {
-		limit = 1
-	}
-	return inParallel(len(logs), limit, func(i int) error { return logs[i].Sync(ctx) })
-}
-
-// Dir returns the absolute path of the data directory.
-func (c *Catalog) Dir() string { return c.dir }
-
-// FS returns the file system of the directory. It refuses changes once the directory has been moved or removed.
-func (c *Catalog) FS() vfs.FS { return c.o.Log.FS }
-
-// Background returns the context of background work. It ends when Close begins.
-func (c *Catalog) Background() context.Context { return c.background }

@@ -16,128 +16,6 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// commit makes a manifest durable. The caller holds changeMu, or is Open. If that fails,
-// commit writes the old manifest again. If that fails too, the change is in doubt: the error
-// wraps log.ErrOutcomeUnknown, and resolveDoubt tries again later.
-//
-// That happens every second, before any other change, and in Close. Until then:
-//   - The partitions of CreateTopic and AddPartitions do not exist, but a crash may bring them back
-//     empty.
-//   - The configuration from before AlterTopic applies, but a crash may bring the new one. If the
-//     durability mode was to change, appends are refused until Reopen, which the store calls itself
-//     after a shortage.
-//   - The topic of DeleteTopic is gone and the journal frees nothing, but a crash may bring the topic
-//     back with its records.
-func (c *Catalog) commit(m *datadir.Manifest) error {
-	b, err := c.encode(m)
-	if err != nil {
-		return err
-	}
-	path := filepath.Join(c.dir, datadir.ManifestFile)
-	if err := vfs.WriteTemp(m.FS(c.fs), path+".tmp", b); err != nil {
-		return fmt.Errorf("write the manifest: %w%s", err, datadir.Advice(err))
-	}
-	if err = c.fs.Rename(path+".tmp", path); err == nil {
-		err = c.fs.SyncDir(c.dir)
-	}
-	if err == nil {
-		c.manifest = m
-		c.inDoubt.Store(false)
-		c.recordRevision()
-		c.reserve.fit(m)
-		return nil
-	}
-	err = fmt.Errorf("write the manifest: %w%s", err, datadir.Advice(err))
-	c.inDoubt.Store(true)
-	if e := c.resolveDoubt(); e != nil {
-		err = fmt.Errorf("%w: %w", log.ErrOutcomeUnknown, err)
-	}
-	return err
-}
-
-// recordRevision records the revision of the manifest, which is durable. After a failure, the next commit or startup
-// tries again.
-func (c *Catalog) recordRevision() {
-	if err := c.manifest.RecordRevision(c.fs, c.dir); err != nil {
-		c.event(Event{Kind: storage.EventMaintenanceFailed, File: filepath.Join(c.dir, datadir.RevisionFile), Err: err})
-	}
-}
-
-// encode returns the file of a manifest, or an error if Open could not read it.
-func (c *Catalog) encode(m *datadir.Manifest) ([]byte, error) {
-	b, err := m.Encode(c.texts)
-	if len(b) > datadir.RootFileMax {
-		return nil, fmt.Errorf("%w: topics and properties would take %d bytes in the manifest, at most %d are possible", ErrInvalidConfig, len(b), datadir.RootFileMax)
-	}
-	return b, err
-}
-
-// resolveDoubt writes the manifest again if the file may differ from it, because a change
-// failed. The caller holds changeMu.
-func (c *Catalog) resolveDoubt() error {
-	if c.inDoubt.Load() {
-		b, err := c.manifest.Encode(c.texts)
-		if err == nil {
-			err = vfs.Replace(c.manifest.FS(c.fs), filepath.Join(c.dir, datadir.ManifestFile), b)
-		}
-		if err != nil {
-			return fmt.Errorf("write the manifest: %w%s", err, datadir.Advice(err))
-		}
-		c.inDoubt.Store(false)
-	}
-	c.abandonLeaving()
-	return nil
-}
-
-// InDoubt reports whether a crash may bring back a topic that Topics did not have before the call.
-func (c *Catalog) InDoubt() bool { return c.inDoubt.Load() }
-
-// change runs a change of topics or partitions with changeMu held. If ctx ends before it is
-// done, for example because the device hangs, the change continues in the background, other
-// changes wait for it, and the error is an ErrOutcomeUnknown that wraps the one of ctx.
-func (c *Catalog) change(ctx context.Context, do func() error) error {
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	if err := wait.Lock(ctx, &c.changeMu); err != nil {
-		return err
-	}
-	return c.finish(ctx, func() error {
-		defer c.changeMu.Unlock()
-		return do()
-	})
-}
-
-// finish runs an operation that waits for the device. If ctx ends first, the operation
-// continues in the background, and the error is an ErrOutcomeUnknown that wraps the one of
-// ctx.
-func (c *Catalog) finish(ctx context.Context, do func() error) error {
-	if c.o.Manual { // on this goroutine, so that simulations are deterministic
-		return do()
-	}
-	done, err := wait.Run(ctx, do)
-	if !done {
-		return fmt.Errorf("%w: it goes on: %w", log.ErrOutcomeUnknown, err)
-	}
-	return err
-}
-
-// changeable returns an error if topics and partitions cannot be changed now. It first
-// resolves a change that is in doubt, since no other may build on it. The caller holds
-// changeMu.
-func (c *Catalog) changeable() error {
-	c.mu.RLock()
-	closed := c.closed.Load()
-	c.mu.RUnlock()
-	switch {
-	case closed:
-		return log.ErrClosed
-	case c.o.ReadOnly:
-		return log.ErrReadOnly
-	}
-	return c.resolveDoubt()
-}
-
 // CreateTopic creates a topic. On return it is durable and takes appends.
 //
 // Errors: topic.ErrInvalidName, ErrInvalidConfig, ErrTopicExists, ErrInternalTopic for more
@@ -274,6 +152,217 @@ func (c *Catalog) alterLocked(ctx context.Context, name string, config TopicConf
 	return err
 }
 
+// InDoubt reports whether a crash may bring back a topic that Topics did not have before the call.
+func (c *Catalog) InDoubt() bool { return c.inDoubt.Load() }
+
+// change runs a change of topics or partitions with changeMu held. If ctx ends before it is
+// done, for example because the device hangs, the change continues in the background, other
+// changes wait for it, and the error is an ErrOutcomeUnknown that wraps the one of ctx.
+func (c *Catalog) change(ctx context.Context, do func() error) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if err := wait.Lock(ctx, &c.changeMu); err != nil {
+		return err
+	}
+	return c.finish(ctx, func() error {
+		defer c.changeMu.Unlock()
+		return do()
+	})
+}
+
+// finish runs an operation that waits for the device. If ctx ends first, the operation
+// continues in the background, and the error is an ErrOutcomeUnknown that wraps the one of
+// ctx.
+func (c *Catalog) finish(ctx context.Context, do func() error) error {
+	if c.o.Manual { // on this goroutine, so that simulations are deterministic
+		return do()
+	}
+	done, err := wait.Run(ctx, do)
+	if !done {
+		return fmt.Errorf("%w: it goes on: %w", log.ErrOutcomeUnknown, err)
+	}
+	return err
+}
+
+// changeable returns an error if topics and partitions cannot be changed now. It first
+// resolves a change that is in doubt, since no other may build on it. The caller holds
+// changeMu.
+func (c *Catalog) changeable() error {
+	c.mu.RLock()
+	closed := c.closed.Load()
+	c.mu.RUnlock()
+	switch {
+	case closed:
+		return log.ErrClosed
+	case c.o.ReadOnly:
+		return log.ErrReadOnly
+	}
+	return c.resolveDoubt()
+}
+
+// A change of the manifest is validated by the method that was called, and then applied by apply,
+// which is the same on all nodes of a cluster. Applying has three parts: what can be taken back,
+// such as new directories; decide; and the effect on the open logs. The callers of all these
+// functions hold changeMu.
+
+// enact makes a validated change. In a cluster one that is committed is never taken back: if it
+// cannot be applied, the member fails, and applies it when it is opened again.
+func (c *Catalog) enact(ctx context.Context, ch *datadir.Change) error {
+	m := c.member
+	if m == nil {
+		return c.apply(ctx, ch)
+	}
+	if err := m.Admit(false); err != nil {
+		return err
+	}
+	text, err := ch.Encode()
+	if err == nil {
+		ch, err = datadir.DecodeChange(text) // as the followers get it
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrInvalidConfig, err)
+	}
+	if err = c.apply(context.WithoutCancel(ctx), ch); err != nil && ch.Committed {
+		return fmt.Errorf("%w: %w", log.ErrOutcomeUnknown, m.fail(err))
+	}
+	return err
+}
+
+func (c *Catalog) apply(ctx context.Context, ch *datadir.Change) error {
+	if ch.Drop != "" {
+		return c.drop(ch)
+	}
+	if len(ch.Topics) == 1 {
+		i, found := c.manifest.Find(ch.Topics[0].Name)
+		switch t := &ch.Topics[0]; {
+		case !found || c.manifest.Topics[i].ID != t.ID:
+			return c.grow(ctx, ch, 0)
+		case c.manifest.Topics[i].Partitions < t.Partitions:
+			return c.grow(ctx, ch, c.manifest.Topics[i].Partitions)
+		}
+	}
+	return c.amend(ch)
+}
+
+// decide makes a change final: the quorum commits it, if there is one, and the manifest is written.
+func (c *Catalog) decide(ch *datadir.Change) error {
+	if c.member != nil && !ch.Committed {
+		if err := c.member.commitChange(ch); err != nil {
+			return err
+		}
+	}
+	return c.commit(c.manifest.Revised(ch))
+}
+
+// amend applies a change that neither adds nor removes partitions.
+func (c *Catalog) amend(ch *datadir.Change) error {
+	if err := c.decide(ch); err != nil {
+		return err
+	}
+	c.mu.Lock()
+	c.properties = c.manifest.Properties
+	for _, t := range ch.Topics {
+		c.enterLocked(t)
+	}
+	c.mu.Unlock()
+	for _, t := range ch.Topics {
+		for _, p := range c.partitionMap.of(t.Name) {
+			if p.log != nil && p.log.Failed() == nil {
+				own(p.log).SetConfig(c.o.logConfig(t.Name, t.Config))
+			}
+		}
+	}
+	return nil
+}
+
+// commit makes a manifest durable. The caller holds changeMu, or is Open. If that fails,
+// commit writes the old manifest again. If that fails too, the change is in doubt: the error
+// wraps log.ErrOutcomeUnknown, and resolveDoubt tries again later.
+//
+// That happens every second, before any other change, and in Close. Until then:
+//   - The partitions of CreateTopic and AddPartitions do not exist, but a crash may bring them back
+//     empty.
+//   - The configuration from before AlterTopic applies, but a crash may bring the new one. If the
+//     durability mode was to change, appends are refused until Reopen, which the store calls itself
+//     after a shortage.
+//   - The topic of DeleteTopic is gone and the journal frees nothing, but a crash may bring the topic
+//     back with its records.
+func (c *Catalog) commit(m *datadir.Manifest) error {
+	b, err := c.encode(m)
+	if err != nil {
+		return err
+	}
+	path := filepath.Join(c.dir, datadir.ManifestFile)
+	if err := vfs.WriteTemp(m.FS(c.fs), path+".tmp", b); err != nil {
+		return fmt.Errorf("write the manifest: %w%s", err, datadir.Advice(err))
+	}
+	if err = c.fs.Rename(path+".tmp", path); err == nil {
+		err = c.fs.SyncDir(c.dir)
+	}
+	if err == nil {
+		c.manifest = m
+		c.inDoubt.Store(false)
+		c.recordRevision()
+		c.reserve.fit(m)
+		return nil
+	}
+	err = fmt.Errorf("write the manifest: %w%s", err, datadir.Advice(err))
+	c.inDoubt.Store(true)
+	if e := c.resolveDoubt(); e != nil {
+		err = fmt.Errorf("%w: %w", log.ErrOutcomeUnknown, err)
+	}
+	return err
+}
+
+// recordRevision records the revision of the manifest, which is durable. After a failure, the next commit or startup
+// tries again.
+func (c *Catalog) recordRevision() {
+	if err := c.manifest.RecordRevision(c.fs, c.dir); err != nil {
+		c.event(Event{Kind: storage.EventMaintenanceFailed, File: filepath.Join(c.dir, datadir.RevisionFile), Err: err})
+	}
+}
+
+// encode returns the file of a manifest, or an error if Open could not read it.
+func (c *Catalog) encode(m *datadir.Manifest) ([]byte, error) {
+	b, err := m.Encode(c.texts)
+	if len(b) > datadir.RootFileMax {
+		return nil, fmt.Errorf("%w: topics and properties would take %d bytes in the manifest, at most %d are possible", ErrInvalidConfig, len(b), datadir.RootFileMax)
+	}
+	return b, err
+}
+
+// resolveDoubt writes the manifest again if the file may differ from it, because a change
+// failed. The caller holds changeMu.
+func (c *Catalog) resolveDoubt() error {
+	if c.inDoubt.Load() {
+		b, err := c.manifest.Encode(c.texts)
+		if err == nil {
+			err = vfs.Replace(c.manifest.FS(c.fs), filepath.Join(c.dir, datadir.ManifestFile), b)
+		}
+		if err != nil {
+			return fmt.Errorf("write the manifest: %w%s", err, datadir.Advice(err))
+		}
+		c.inDoubt.Store(false)
+	}
+	c.abandonLeaving()
+	return nil
+}
+
+// tryResolveDoubt resolves a change that is in doubt, and finishes a deletion that was. A
+// failure is reported, and tried again at the next tick.
+func (c *Catalog) tryResolveDoubt() {
+	if !c.inDoubt.Load() || !c.changeMu.TryLock() {
+		return
+	}
+	defer c.changeMu.Unlock()
+	if err := c.changeable(); err != nil {
+		c.failed(topic.Partition{}, "manifest", err)
+		return
+	}
+	_ = c.finishDeletions("") // reports errors as events
+}
+
 // refuse takes partitions out of service until Reopen, because recovery might use another
 // level of durability than theirs, and not find what they would acknowledge. Their logs are
 // frozen and have nothing in memory.
@@ -312,20 +401,6 @@ func (c *Catalog) emptyBuffers(ctx context.Context, list []*partition) error {
 		return err
 	}
 	return inParallel(len(list), c.o.Parallelism, func(i int) error { return own(list[i].log).Unseat() })
-}
-
-// tryResolveDoubt resolves a change that is in doubt, and finishes a deletion that was. A
-// failure is reported, and tried again at the next tick.
-func (c *Catalog) tryResolveDoubt() {
-	if !c.inDoubt.Load() || !c.changeMu.TryLock() {
-		return
-	}
-	defer c.changeMu.Unlock()
-	if err := c.changeable(); err != nil {
-		c.failed(topic.Partition{}, "manifest", err)
-		return
-	}
-	_ = c.finishDeletions("") // reports errors as events
 }
 
 // failedOf returns the error of a failed partition of the topic, or nil. What such a partition

@@ -14,18 +14,6 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// ClockFile has the times in which the directory was in use, so that time during which no
-// program had it open does not count as idle time.
-const ClockFile = datadir.ClockFile
-
-// clockInterval is how often ClockFile is written. After a crash, up to this much time in use
-// may count as not in use.
-const clockInterval = 10 * time.Minute
-
-// clockSlack is how old ClockFile may be at a clean close: the clock ignores a gap of this
-// length.
-const clockSlack = time.Minute
-
 // clockFile keeps ClockFile up to date with the clock for ages.
 type clockFile struct {
 	fs        vfs.FS
@@ -37,6 +25,18 @@ type clockFile struct {
 	spanSaved int64 // the value of Clock.Since that the file has
 	savedAt   int64 // when the file was written, in ms
 }
+
+// ClockFile has the times in which the directory was in use, so that time during which no
+// program had it open does not count as idle time.
+const ClockFile = datadir.ClockFile
+
+// clockInterval is how often ClockFile is written. After a crash, up to this much time in use
+// may count as not in use.
+const clockInterval = 10 * time.Minute
+
+// clockSlack is how old ClockFile may be at a clean close: the clock ignores a gap of this
+// length.
+const clockSlack = time.Minute
 
 // resume continues the clock for ages where the last program stopped.
 func (f *clockFile) resume() {

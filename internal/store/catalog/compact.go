@@ -106,6 +106,20 @@ func (k *compaction) Flushes() int64 { return k.store.JournalStats().Runs }
 
 func (k *compaction) Report(e Event) { k.store.Report(e) }
 
+func (k *compaction) InCluster() bool { return k.o.Node.Member && k.o.Node.Settled != nil }
+
+func (k *compaction) SettledElsewhere(ctx context.Context, t cleaner.Target) int64 {
+	topic, _ := k.registry.Topic(t.Partition.Topic) // no node knows the key of a topic that is gone
+	return k.o.Node.Settled(ctx, PartitionKey{Topic: datadir.WALTopicID(t.Partition.Topic, topic.ID), Partition: t.Partition.Index})
+}
+
+// mark records that compaction has begun, if it has.
+func (k *compaction) mark() {
+	if !k.o.Compaction.Disabled && len(k.topics()) > 0 && !k.checkpoints.CleanerHasBegun() && len(k.Targets()) > 0 {
+		_ = k.checkpoints.MarkCleanerBegun() // without it the next start announces the topics again
+	}
+}
+
 // AnnounceCompaction reports the topics whose compaction begins, if the cleaner in the background has
 // never met one in this directory. Call it when the topics have their configuration.
 func (c *Catalog) AnnounceCompaction() {
@@ -121,13 +135,6 @@ func (c *Catalog) AnnounceCompaction() {
 	k.mark()
 }
 
-// mark records that compaction has begun, if it has.
-func (k *compaction) mark() {
-	if !k.o.Compaction.Disabled && len(k.topics()) > 0 && !k.checkpoints.CleanerHasBegun() && len(k.Targets()) > 0 {
-		_ = k.checkpoints.MarkCleanerBegun() // without it the next start announces the topics again
-	}
-}
-
 // CompactDue cleans the partitions that are due. It reports failures as events.
 func (c *Catalog) CompactDue(ctx context.Context) {
 	if c.o.ReadOnly {
@@ -139,16 +146,6 @@ func (c *Catalog) CompactDue(ctx context.Context) {
 		c.compaction.mark()
 		c.cleaner.Look(ctx)
 	}
-}
-
-// untilClose returns a context that also ends with Close.
-func (c *Catalog) untilClose(ctx context.Context) (context.Context, func()) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(c.background, func() { cancel(log.ErrClosed) })
-	if c.background.Err() != nil {
-		cancel(log.ErrClosed)
-	}
-	return ctx, func() { stop(); cancel(nil) }
 }
 
 // Compact cleans a partition now. See oncelog.Store.Compact.
@@ -188,3 +185,33 @@ func (c *Catalog) Compaction(tp topic.Partition) (cleaner.Status, error) {
 
 // CompactionMetrics returns the metrics of the cleaner.
 func (c *Catalog) CompactionMetrics() cleaner.Metrics { return c.cleaner.Metrics() }
+
+// PartitionKey identifies a partition on all members.
+type PartitionKey = wal.Key
+
+// Settled returns the offset below which this member had cleaned a partition at least one TombstoneAge
+// ago. It returns an error if the member does not compact the partition.
+func (m *Member) Settled(key PartitionKey) (int64, error) {
+	p := m.c.byKey(key)
+	if p == nil {
+		return 0, ErrUnknownPartition
+	}
+	t, not, err := m.c.compaction.target(p.Partition)
+	if err != nil {
+		return 0, err
+	}
+	if not != "" {
+		return 0, fmt.Errorf("%w: %s has the state %q", cleaner.ErrNotCompacted, p.Partition, not)
+	}
+	return m.c.cleaner.Settled(t)
+}
+
+// untilClose returns a context that also ends with Close.
+func (c *Catalog) untilClose(ctx context.Context) (context.Context, func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(c.background, func() { cancel(log.ErrClosed) })
+	if c.background.Err() != nil {
+		cancel(log.ErrClosed)
+	}
+	return ctx, func() { stop(); cancel(nil) }
+}

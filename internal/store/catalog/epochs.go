@@ -13,9 +13,6 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// process has the epochs that the stores of this process began by the machine's clock.
-var process leaderepoch.Process
-
 // leaderEpochs decides when a partition begins a new leader epoch, and stores the decisions.
 //
 // A partition writes the new epoch to its own files with its next batch. Until then, BeginEpoch and
@@ -28,6 +25,9 @@ type leaderEpochs struct {
 	durable   leaderepoch.Table // guarded by Catalog.changeMu
 	shortened sync.Map          // log ends by topic.Partition; see Catalog.TakeShortened
 }
+
+// process has the epochs that the stores of this process began by the machine's clock.
+var process leaderepoch.Process
 
 // read reads the table of leader epochs. It keeps the entries of these partitions only.
 func (t *leaderEpochs) read(members []datadir.StoredPartition) error {

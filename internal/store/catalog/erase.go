@@ -19,21 +19,6 @@ import (
 	"github.com/oncelog/oncelog/log"
 )
 
-const (
-	// eraseDelay is the default time from a removal to the erasure of its records. Meanwhile a busy store
-	// overwrites them anyway, and further removals are collected. An erasure makes checkpoints, so
-	// a shorter Options.CheckpointInterval shortens this time, and the next one.
-	eraseDelay = 5 * time.Second
-	// eraseRetry is the additional time until an erasure that failed is tried again.
-	eraseRetry = 30 * time.Second
-	// erasePause is the time between two pieces of the journal, in which appends are flushed.
-	erasePause = time.Millisecond
-	// eraseBytesPerSecond limits the average rate at which first segments are rewritten.
-	eraseBytesPerSecond = 16 << 20
-	// eraseSmallBytes is the size up to which first segments are rewritten in parallel.
-	eraseSmallBytes = 1 << 20
-)
-
 // eraser removes from all files the records that retention, compaction, DeleteRecords or the deletion
 // of their topic has removed from a log. It does nothing unless there was a removal or a crash.
 //
@@ -67,6 +52,21 @@ type eraserStore interface {
 	Own(...*work.Task) work.Tasks
 }
 
+const (
+	// eraseDelay is the default time from a removal to the erasure of its records. Meanwhile a busy store
+	// overwrites them anyway, and further removals are collected. An erasure makes checkpoints, so
+	// a shorter Options.CheckpointInterval shortens this time, and the next one.
+	eraseDelay = 5 * time.Second
+	// eraseRetry is the additional time until an erasure that failed is tried again.
+	eraseRetry = 30 * time.Second
+	// erasePause is the time between two pieces of the journal, in which appends are flushed.
+	erasePause = time.Millisecond
+	// eraseBytesPerSecond limits the average rate at which first segments are rewritten.
+	eraseBytesPerSecond = 16 << 20
+	// eraseSmallBytes is the size up to which first segments are rewritten in parallel.
+	eraseSmallBytes = 1 << 20
+)
+
 func newEraser(o *Options, r *registry, c *cleaner.Cleaner, store eraserStore) *eraser {
 	e := &eraser{o: o, registry: r, cleaner: c, store: store}
 	e.copies = eraseTask(e.eraseCopies)
@@ -78,6 +78,21 @@ func newEraser(o *Options, r *registry, c *cleaner.Cleaner, store eraserStore) *
 	e.cuts.Wake()
 	return e
 }
+
+// Erase erases now the removed records that are due, if Options.Manual is set. It reports failures
+// as events.
+func (c *Catalog) Erase(ctx context.Context) {
+	if !c.o.ReadOnly {
+		c.eraser.tasks.RunDue(ctx)
+	}
+}
+
+// Removals returns a number that rises whenever records may have been removed from a topic that is no
+// state topic. It begins at 0 with each opening.
+func (c *Catalog) Removals() int64 { return c.eraser.requests.Load() }
+
+// ErasuresWaiting returns the number of partitions whose deleted records stay in a segment until the disk has more space.
+func (c *Catalog) ErasuresWaiting() int { return int(c.eraser.waits.count.Load()) }
 
 // delay returns how long a task collects removals. One that comes just too late for a run waits for the
 // next one, so each gets half of what Options.ErasureTime adds to the default.
@@ -319,18 +334,6 @@ func (e *eraser) shortened() (list []shortened) {
 	return list
 }
 
-// Removals returns a number that rises whenever records may have been removed from a topic that is no
-// state topic. It begins at 0 with each opening.
-func (c *Catalog) Removals() int64 { return c.eraser.requests.Load() }
-
-// Erase erases now the removed records that are due, if Options.Manual is set. It reports failures
-// as events.
-func (c *Catalog) Erase(ctx context.Context) {
-	if !c.o.ReadOnly {
-		c.eraser.tasks.RunDue(ctx)
-	}
-}
-
 // emptyJournal frees both halves of the journal, so that recovery replays nothing that was there before.
 func (c *Catalog) emptyJournal(ctx context.Context) error {
 	j := c.journal()
@@ -375,4 +378,73 @@ func (c *Catalog) eraseRescued() error {
 		return fmt.Errorf("%w: the manifest is in doubt", log.ErrOutcomeUnknown)
 	}
 	return wal.KeepRescued(c.fs, c.dir, func(key wal.Key) bool { return present[key] })
+}
+
+// spaceWaits has the logs whose segments cannot be erased until the disk has more space. Only the task
+// eraser.segments uses it, except for count.
+type spaceWaits struct {
+	logs  map[*log.Log]spaceWait // set by keepOnly
+	count atomic.Int64
+}
+
+// spaceWait describes the last attempt to erase the segments of a log.
+type spaceWait struct {
+	start int64
+	first *segment.Segment
+	copy  *cleaner.SpaceError // nil if something else than the copy has lacked space
+}
+
+// add records an attempt that has lacked space, and reports whether the log begins to wait with it.
+func (w *spaceWaits) add(s shortened, err error) (begins bool) {
+	_, waited := w.logs[s.log]
+	lack, _ := errors.AsType[*cleaner.SpaceError](err)
+	w.logs[s.log] = spaceWait{start: s.start, first: firstSegment(s.log), copy: lack}
+	w.count.Store(int64(len(w.logs)))
+	return !waited
+}
+
+// remove ends the wait of a log, if it has one.
+func (w *spaceWaits) remove(l *log.Log) {
+	delete(w.logs, l)
+	w.count.Store(int64(len(w.logs)))
+}
+
+// keepOnly ends the waits of the logs that are not due any more.
+func (w *spaceWaits) keepOnly(due []shortened) {
+	kept := map[*log.Log]spaceWait{}
+	for _, s := range due {
+		if last, waits := w.logs[s.log]; waits {
+			kept[s.log] = last
+		}
+	}
+	w.logs = kept
+	w.count.Store(int64(len(w.logs)))
+}
+
+// stillLacking returns the error of the last attempt if the next one would make the same copy, and that would
+// not fit either. Otherwise it returns nil.
+func (w *spaceWaits) stillLacking(ctx context.Context, c *cleaner.Cleaner, s shortened) error {
+	last := w.logs[s.log]
+	if last.copy == nil || last.start != s.start || last.first != firstSegment(s.log) {
+		return nil
+	}
+	if c.MayFit(ctx, own(s.log).Cleaning(), last.copy) {
+		return nil
+	}
+	return last.copy
+}
+
+// firstSegment returns the first segment of a log, or nil if the log is closed.
+func firstSegment(l *log.Log) *segment.Segment {
+	state, err := own(l).Cleaning().State()
+	if err != nil {
+		return nil
+	}
+	return state.Segments[0]
+}
+
+// isRefusedCopy reports whether an error is that of a copy that was not begun, so that checking again costs nothing.
+func isRefusedCopy(err error) bool {
+	lack, ok := errors.AsType[*cleaner.SpaceError](err)
+	return ok && lack.Cause == nil
 }

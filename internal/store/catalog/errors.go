@@ -3,6 +3,7 @@ package catalog
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/topic"
@@ -52,3 +53,31 @@ func repairable(dir string, err error) error {
 	}
 	return fmt.Errorf("%w; 'oncelog repair %s' shows how much of the partition can be kept, and makes it writable again", err, dir)
 }
+
+// errorList has the errors of any number of partitions. errors.Is and errors.As find each of
+// them; the text has the first few and a count.
+type errorList []error
+
+// errorsShown is how many errors the text of an errorList has.
+const errorsShown = 3
+
+func (m *errorList) add(err error) {
+	if err != nil {
+		*m = append(*m, err)
+	}
+}
+
+// join returns the errors as one, or nil if there are none.
+func (m errorList) join() error {
+	if len(m) <= errorsShown {
+		return errors.Join(m...)
+	}
+	return m
+}
+
+func (m errorList) Error() string {
+	shown := append(slices.Clone(m[:errorsShown]), fmt.Errorf("and %d more errors of this kind or another", len(m)-errorsShown))
+	return errors.Join(shown...).Error()
+}
+
+func (m errorList) Unwrap() []error { return m }

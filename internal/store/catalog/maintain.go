@@ -11,23 +11,6 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// Maintenance runs more often while there are appends, since a fast writer appends
-// CheckpointBytes in a short time.
-const (
-	tickBusy = 100 * time.Millisecond
-	tickIdle = time.Second
-)
-
-// backlogLimit returns the backlog of all partitions below which appends are throttled to stay. It is the amount at
-// which the kernel would start large writes of its own. A much lower one would throttle short bursts.
-func backlogLimit() int64 {
-	const least, usual = 512 << 20, 2 << 30
-	if threshold, known := vfs.DirtyThreshold(); known {
-		return max(threshold, least)
-	}
-	return usual
-}
-
 // maintenance is the task that makes checkpoints and expires producers. Only its runs use the fields.
 type maintenance struct {
 	c *Catalog
@@ -48,6 +31,23 @@ func newMaintenance(c *Catalog) *maintenance {
 	m.lastRun, m.lastClockSave = now, now
 	m.lastExpiry = now.Add(-c.o.ExpiryInterval) // Producers may have been idle in earlier runs, and this one may be short.
 	return m
+}
+
+// Maintenance runs more often while there are appends, since a fast writer appends
+// CheckpointBytes in a short time.
+const (
+	tickBusy = 100 * time.Millisecond
+	tickIdle = time.Second
+)
+
+// backlogLimit returns the backlog of all partitions below which appends are throttled to stay. It is the amount at
+// which the kernel would start large writes of its own. A much lower one would throttle short bursts.
+func backlogLimit() int64 {
+	const least, usual = 512 << 20, 2 << 30
+	if threshold, known := vfs.DirtyThreshold(); known {
+		return max(threshold, least)
+	}
+	return usual
 }
 
 // seen is what maintenance last saw of one log.

@@ -1,9 +1,11 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -23,6 +25,44 @@ type Healer struct {
 
 // Healer returns a new Healer.
 func (m *Member) Healer() *Healer { return &Healer{m: m, patching: map[*partition]*patching{}} }
+
+// Heal repairs the damaged partitions of a follower from a source. It returns ErrDamaged if some are
+// left. What it has restored of those stays, and another source may have the rest.
+func (h *Healer) Heal(ctx context.Context, peer Peer) error {
+	m := h.m
+	maps.DeleteFunc(h.patching, func(p *partition, _ *patching) bool { return !m.c.current(p) })
+	if err := m.complete(); err != nil {
+		return err
+	}
+	var cause error // why the first partition that is left is
+	t, err := m.newTarget(ctx, peer)
+	if err == nil {
+		err = t.each(func(i int, p *partition) error {
+			if !t.isDamaged(p) {
+				return nil
+			}
+			err := t.freeIfFull(healing{t, h}.heal(ctx, i, p))
+			if !errors.Is(err, ErrDamaged) || m.Err() != nil {
+				return err
+			}
+			cause = cmp.Or(cause, fmt.Errorf("%s: %w", p.Partition, err))
+			return nil
+		})
+	}
+	if err == nil && m.Goal() == 0 {
+		err = errors.Join(t.arrive(ctx), m.endTransit())
+	}
+	if left := m.Damaged(); err == nil && len(left) > 0 {
+		err = fmt.Errorf("%d partitions stay damaged, such as %w", len(left), cmp.Or(cause, fmt.Errorf("%s: %w", left[0], ErrDamaged)))
+	}
+	if err != nil {
+		return fmt.Errorf("heal %s: %w", m.c.dir, err)
+	}
+	return nil
+}
+
+// Restored returns how many batches Heal has restored in place.
+func (h *Healer) Restored() int64 { return h.restored }
 
 // healing is one call of Heal.
 type healing struct {
@@ -49,9 +89,6 @@ type patching struct {
 
 // rescanFactor times the duration of a scan of a whole partition passes before the next one.
 const rescanFactor = 10
-
-// Restored returns how many batches Heal has restored in place.
-func (h *Healer) Restored() int64 { return h.restored }
 
 // heal repairs a damaged partition. It restores the damaged batches in place, for which the source may
 // have damage elsewhere. If that is not enough it replaces the partition, which needs a sound source.
@@ -195,47 +232,4 @@ func (t healing) loadPatched(p *partition) (*partition, error) {
 	c.place(opened)
 	c.eraser.request() // the damage may have kept deleted records from being erased
 	return opened, err
-}
-
-// sendIntact writes some intact batches of a partition, from an offset on.
-func (s *Source) sendIntact(p *partition, from int64, write func([]byte) error) error {
-	l, err := s.readable(p)
-	if err == nil {
-		err = own(l).IntactBatches(from, write)
-	}
-	if err != nil && (isDamage(err) || errors.Is(err, log.ErrOffsetOutOfRange)) {
-		return fmt.Errorf("%w: %w", ErrDamaged, err)
-	}
-	return err
-}
-
-// readable returns a log from which the intact batches of a partition can be read. It opens one for a
-// partition that lacks entries: its older batches may be the only intact ones.
-func (s *Source) readable(p *partition) (l *log.Log, err error) {
-	switch c := s.m.c; {
-	case p.log != nil:
-		return p.log, nil
-	case p.around != nil:
-		return p.around, nil
-	case s.opened == nil || s.opened.Partition != p.Partition:
-		s.closeOpened()
-		c.changeMu.Lock()
-		defer c.changeMu.Unlock()
-		if !c.current(p) {
-			return nil, log.ErrClosed
-		}
-		l, err = loader{c: c}.readAround(c.manifest.StoredPartition(p.Partition), errBehind)
-		if l == nil {
-			return nil, err
-		}
-		s.opened = &partition{Partition: p.Partition, around: l}
-	}
-	return s.opened.around, nil
-}
-
-func (s *Source) closeOpened() {
-	if s.opened != nil {
-		_ = s.opened.abandon() // it was only read
-		s.opened = nil
-	}
 }

@@ -56,27 +56,6 @@ const (
 	answerDeleted // the topic is gone; releases up to 0.6.0 take this for answerFailed
 )
 
-// plan is the state of a source at one instant.
-type plan struct {
-	Index      uint64 // it has all entries up to this one, and may have later ones
-	Manifest   []byte
-	Partitions []plannedPartition
-	Intact     bool // the source knows askIntact, which release 0.3.0 does not
-	Missed     bool // the source knows askMissed, which release 0.4.0 does not
-
-	// Release 0.5.0 sends neither of these.
-	Last      uint64 // it has no whole entry after this one
-	InTransit bool   // its partitions are not as of one instant
-}
-
-type plannedPartition struct {
-	Topic      string
-	Index      int32
-	Start, End int64
-	Cleaned    int64          // its first dirty offset
-	Damage     datadir.Damage // with Behind the offsets are not set
-}
-
 // Source answers the requests of one target. From a plan until Close, the partitions that the target
 // has not passed keep their files, unless their topic is deleted.
 type Source struct {
@@ -95,32 +74,6 @@ type Source struct {
 
 // Source returns the source of a copy. The member may have any role.
 func (m *Member) Source() *Source { return &Source{m: m} }
-
-// Close releases the files.
-func (s *Source) Close() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.closed = true
-	s.endStream()
-	s.pass(len(s.copies))
-	s.closeOpened()
-}
-
-func (s *Source) endStream() {
-	if s.stop != nil {
-		s.stop()
-	}
-	s.next, s.stop, s.err = nil, nil, nil
-}
-
-// pass ends the copies of the first n partitions.
-func (s *Source) pass(n int) {
-	for i, c := range s.copies[:n] {
-		if s.copies[i] = nil; c != nil {
-			c.End()
-		}
-	}
-}
 
 // Answer returns the answer to a request, whatever its bytes are. It is valid until the next call.
 func (s *Source) Answer(ctx context.Context, request []byte) []byte {
@@ -147,6 +100,16 @@ func (s *Source) Answer(ctx context.Context, request []byte) []byte {
 		state = answerDamaged
 	}
 	return fmt.Appendf([]byte{state}, "%.2000s", err)
+}
+
+// Close releases the files.
+func (s *Source) Close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.closed = true
+	s.endStream()
+	s.pass(len(s.copies))
+	s.closeOpened()
 }
 
 // begin begins the stream that a request asks for.
@@ -277,4 +240,84 @@ func (s *Source) plan(ctx context.Context) (_ []byte, err error) {
 		}
 	}
 	return json.Marshal(p)
+}
+
+// sendIntact writes some intact batches of a partition, from an offset on.
+func (s *Source) sendIntact(p *partition, from int64, write func([]byte) error) error {
+	l, err := s.readable(p)
+	if err == nil {
+		err = own(l).IntactBatches(from, write)
+	}
+	if err != nil && (isDamage(err) || errors.Is(err, log.ErrOffsetOutOfRange)) {
+		return fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	return err
+}
+
+// readable returns a log from which the intact batches of a partition can be read. It opens one for a
+// partition that lacks entries: its older batches may be the only intact ones.
+func (s *Source) readable(p *partition) (l *log.Log, err error) {
+	switch c := s.m.c; {
+	case p.log != nil:
+		return p.log, nil
+	case p.around != nil:
+		return p.around, nil
+	case s.opened == nil || s.opened.Partition != p.Partition:
+		s.closeOpened()
+		c.changeMu.Lock()
+		defer c.changeMu.Unlock()
+		if !c.current(p) {
+			return nil, log.ErrClosed
+		}
+		l, err = loader{c: c}.readAround(c.manifest.StoredPartition(p.Partition), errBehind)
+		if l == nil {
+			return nil, err
+		}
+		s.opened = &partition{Partition: p.Partition, around: l}
+	}
+	return s.opened.around, nil
+}
+
+func (s *Source) closeOpened() {
+	if s.opened != nil {
+		_ = s.opened.abandon() // it was only read
+		s.opened = nil
+	}
+}
+
+func (s *Source) endStream() {
+	if s.stop != nil {
+		s.stop()
+	}
+	s.next, s.stop, s.err = nil, nil, nil
+}
+
+// pass ends the copies of the first n partitions.
+func (s *Source) pass(n int) {
+	for i, c := range s.copies[:n] {
+		if s.copies[i] = nil; c != nil {
+			c.End()
+		}
+	}
+}
+
+// plan is the state of a source at one instant.
+type plan struct {
+	Index      uint64 // it has all entries up to this one, and may have later ones
+	Manifest   []byte
+	Partitions []plannedPartition
+	Intact     bool // the source knows askIntact, which release 0.3.0 does not
+	Missed     bool // the source knows askMissed, which release 0.4.0 does not
+
+	// Release 0.5.0 sends neither of these.
+	Last      uint64 // it has no whole entry after this one
+	InTransit bool   // its partitions are not as of one instant
+}
+
+type plannedPartition struct {
+	Topic      string
+	Index      int32
+	Start, End int64
+	Cleaned    int64          // its first dirty offset
+	Damage     datadir.Damage // with Behind the offsets are not set
 }

@@ -26,23 +26,22 @@ func (c *Catalog) Count(do func(tp topic.Partition, l *log.Log, err error)) (clo
 	return closed
 }
 
-// retireLocked adds the final counters of a closed log. The caller must remove the log during
-// the same hold of mu.
-func (c *Catalog) retireLocked(final log.Metrics) { addCounters(&c.retired, final) }
+// CheckpointWrites returns how often the checkpoint files were written.
+func (c *Catalog) CheckpointWrites() int64 {
+	if c.checkpoints == nil {
+		return 0
+	}
+	c.checkpoints.Mu.Lock()
+	defer c.checkpoints.Mu.Unlock()
+	return c.checkpoints.Writes
+}
 
-func addCounters(to *log.Metrics, m log.Metrics) {
-	to.Appends += m.Appends
-	to.AppendedBytes += m.AppendedBytes
-	to.Duplicates += m.Duplicates
-	to.Reads += m.Reads
-	to.ReadBytes += m.ReadBytes
-	to.Flushes += m.Flushes
-	to.Rolls += m.Rolls
-	to.Checkpoints += m.Checkpoints
-	to.NoSpace += m.NoSpace
-	to.IndexFallbacks += m.IndexFallbacks
-	to.MemoryWaits += m.MemoryWaits
-	to.ProducersEvicted += m.ProducersEvicted
+// JournalStats returns the counts of the commit journal, which are zero if it is not running.
+func (c *Catalog) JournalStats() (stats wal.Stats) {
+	if j := c.journal(); j != nil {
+		stats = j.Stats()
+	}
+	return stats
 }
 
 // Room reports whether there is a shortage of space, and how many bytes are free, or -1.
@@ -63,4 +62,23 @@ func (c *Catalog) JournalErr() error {
 		return j.Err()
 	}
 	return nil
+}
+
+// retireLocked adds the final counters of a closed log. The caller must remove the log during
+// the same hold of mu.
+func (c *Catalog) retireLocked(final log.Metrics) { addCounters(&c.retired, final) }
+
+func addCounters(to *log.Metrics, m log.Metrics) {
+	to.Appends += m.Appends
+	to.AppendedBytes += m.AppendedBytes
+	to.Duplicates += m.Duplicates
+	to.Reads += m.Reads
+	to.ReadBytes += m.ReadBytes
+	to.Flushes += m.Flushes
+	to.Rolls += m.Rolls
+	to.Checkpoints += m.Checkpoints
+	to.NoSpace += m.NoSpace
+	to.IndexFallbacks += m.IndexFallbacks
+	to.MemoryWaits += m.MemoryWaits
+	to.ProducersEvicted += m.ProducersEvicted
 }

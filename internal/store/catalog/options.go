@@ -12,20 +12,6 @@ import (
 	"github.com/oncelog/oncelog/log"
 )
 
-// Defaults of Options.
-const (
-	DefaultCheckpointInterval = 30 * time.Second
-	DefaultCheckpointBytes    = 64 << 20
-	DefaultRetentionInterval  = 5 * time.Minute
-	DefaultErasureTime        = 15 * time.Second
-	DefaultExpiryInterval     = 10 * time.Minute
-	DefaultMemoryBytes        = 64 << 20 // of write buffer, journal and mapped file each
-)
-
-// expiryRounds is how often idle producers are checked, at least, during the time in which
-// they expire.
-const expiryRounds = 10
-
 // Options configures Open.
 type Options struct {
 	Dir string
@@ -68,6 +54,20 @@ type Options struct {
 	sizes        *sizes
 	Events       func(Event) // may be nil; must not call methods that change the catalog, since changeMu may be held
 }
+
+// Defaults of Options.
+const (
+	DefaultCheckpointInterval = 30 * time.Second
+	DefaultCheckpointBytes    = 64 << 20
+	DefaultRetentionInterval  = 5 * time.Minute
+	DefaultErasureTime        = 15 * time.Second
+	DefaultExpiryInterval     = 10 * time.Minute
+	DefaultMemoryBytes        = 64 << 20 // of write buffer, journal and mapped file each
+)
+
+// expiryRounds is how often idle producers are checked, at least, during the time in which
+// they expire.
+const expiryRounds = 10
 
 func (o Options) withDefaults() Options {
 	o.sizes = new(sizes)

@@ -1,8 +1,10 @@
 package catalog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -33,29 +35,6 @@ type registry struct {
 	retired    log.Metrics  // counters of logs that were closed
 
 	lookups atomic.Int64 // calls of Partition
-}
-
-// partition is a partition with its open log, or with the reason why it has none.
-type partition struct {
-	topic.Partition
-	log     *log.Log // nil if the partition does not serve
-	err     error    // why it does not serve
-	around  *log.Log // for reading what is not damaged; nil if nothing is damaged or nothing can be read
-	visible int64    // the high watermark of the log that Reopen has closed
-	missing bool     // the directory is gone, and no file has anything of the partition
-	tenure  *Tenure  // of log, or else of the last log that has served; nil if there was none
-	seen    seen     // only the maintenance loop uses it
-}
-
-// abandon closes the log of a partition without writing anything.
-func (p *partition) abandon() error {
-	switch {
-	case p.log != nil:
-		return own(p.log).Abandon()
-	case p.around != nil:
-		return own(p.around).Abandon()
-	}
-	return nil
 }
 
 // Partition returns the open log of a partition. Errors: ErrUnknownPartition; the error with
@@ -320,3 +299,89 @@ func (r *registry) namesOf(chosen func(datadir.Topic) bool) (names []string) {
 	slices.Sort(names)
 	return names
 }
+
+// partition is a partition with its open log, or with the reason why it has none.
+type partition struct {
+	topic.Partition
+	log     *log.Log // nil if the partition does not serve
+	err     error    // why it does not serve
+	around  *log.Log // for reading what is not damaged; nil if nothing is damaged or nothing can be read
+	visible int64    // the high watermark of the log that Reopen has closed
+	missing bool     // the directory is gone, and no file has anything of the partition
+	tenure  *Tenure  // of log, or else of the last log that has served; nil if there was none
+	seen    seen     // only the maintenance loop uses it
+}
+
+// abandon closes the log of a partition without writing anything.
+func (p *partition) abandon() error {
+	switch {
+	case p.log != nil:
+		return own(p.log).Abandon()
+	case p.around != nil:
+		return own(p.around).Abandon()
+	}
+	return nil
+}
+
+// partitionMap finds the open partition for an append or a read. Readers take no lock, which
+// all processors would write to. Changes are made under registry.mu, and copy what they change.
+type partitionMap struct {
+	topics  atomic.Pointer[map[string][]*partition] // partitions of each topic, ordered by index
+	changed atomic.Pointer[chan struct{}]           // is closed when topics is replaced
+}
+
+// store replaces the partitions, and wakes the goroutines that wait for that.
+func (r *partitionMap) store(next map[string][]*partition) {
+	r.topics.Store(&next)
+	if last := r.changed.Swap(new(make(chan struct{}))); last != nil {
+		close(*last)
+	}
+}
+
+// find returns the partition of that name, or nil.
+func (r *partitionMap) find(tp topic.Partition) *partition {
+	list := (*r.topics.Load())[tp.Topic]
+	// Most topics have all partitions from 0 on.
+	if i := int(tp.Index); i >= 0 && i < len(list) && list[i].Index == tp.Index {
+		return list[i]
+	}
+	i, found := slices.BinarySearchFunc(list, tp.Index, compareIndex)
+	if !found {
+		return nil
+	}
+	return list[i]
+}
+
+func compareIndex(p *partition, index int32) int { return cmp.Compare(p.Index, index) }
+
+// place adds partitions, and replaces those with the same name.
+func (r *partitionMap) place(list ...*partition) {
+	next := map[string][]*partition{}
+	if now := r.topics.Load(); now != nil {
+		next = maps.Clone(*now)
+	}
+	own := map[string]bool{} // lists that were copied already
+	for _, p := range list {
+		of := next[p.Topic]
+		if !own[p.Topic] {
+			of, own[p.Topic] = slices.Clone(of), true
+		}
+		if i, found := slices.BinarySearchFunc(of, p.Index, compareIndex); found {
+			of[i] = p
+		} else {
+			of = slices.Insert(of, i, p)
+		}
+		next[p.Topic] = of
+	}
+	r.store(next)
+}
+
+// remove removes a topic.
+func (r *partitionMap) remove(name string) {
+	next := maps.Clone(*r.topics.Load())
+	delete(next, name)
+	r.store(next)
+}
+
+// of returns the partitions of a topic, ordered by index. The caller must not modify the list.
+func (r *partitionMap) of(name string) []*partition { return (*r.topics.Load())[name] }

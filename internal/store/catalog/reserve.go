@@ -17,34 +17,6 @@ import (
 	"github.com/oncelog/oncelog/log"
 )
 
-// ReserveFile is the file that reserves space for the operations that free a full device. Its
-// contents have no meaning.
-const ReserveFile = layout.Reserve
-
-// parkedReserveFile is the name of the reserve while the store starts or stops, and after a stop on a full disk.
-// ReserveFile itself shows that the store was serving; see startup.hadServed.
-const parkedReserveFile = ReserveFile + layout.TempSuffix
-
-// Limits of the size of the reserve, which is half of the journal's unless the files at the root need more. A rename
-// on a full btrfs failed with half a megabyte free.
-const (
-	reserveBytesMin = 64 << 10
-	reserveBytesMax = 4 << 20
-)
-
-// metadataBytes is the free space that a file system may need to create any file at all.
-const metadataBytes = 512 << 10
-
-// rootBytes estimates the space for a new copy of each file at the root that lists topics or partitions, and for the
-// longer names that the directories of a deleted topic get.
-func rootBytes(m *datadir.Manifest) (n int64) {
-	const namesOfPartition, otherBytesOfPartition, bytesOfTopic = 6, 300, 1024
-	for _, t := range m.Topics {
-		n += bytesOfTopic + int64(t.Partitions)*int64(namesOfPartition*len(t.Name)+otherBytesOfPartition)
-	}
-	return n
-}
-
 // reserve is the reserve file. When the device is full it is removed, so that there is space
 // for the manifest and the checkpoint files: they are needed to delete topics and records, and
 // to begin and end transactions. From then on data is refused, until there is space for the
@@ -74,6 +46,34 @@ type reserve struct {
 	// has. This part is given up only to recovery.
 	recovery int64
 	file     vfs.Reserved
+}
+
+// ReserveFile is the file that reserves space for the operations that free a full device. Its
+// contents have no meaning.
+const ReserveFile = layout.Reserve
+
+// parkedReserveFile is the name of the reserve while the store starts or stops, and after a stop on a full disk.
+// ReserveFile itself shows that the store was serving; see startup.hadServed.
+const parkedReserveFile = ReserveFile + layout.TempSuffix
+
+// Limits of the size of the reserve, which is half of the journal's unless the files at the root need more. A rename
+// on a full btrfs failed with half a megabyte free.
+const (
+	reserveBytesMin = 64 << 10
+	reserveBytesMax = 4 << 20
+)
+
+// metadataBytes is the free space that a file system may need to create any file at all.
+const metadataBytes = 512 << 10
+
+// rootBytes estimates the space for a new copy of each file at the root that lists topics or partitions, and for the
+// longer names that the directories of a deleted topic get.
+func rootBytes(m *datadir.Manifest) (n int64) {
+	const namesOfPartition, otherBytesOfPartition, bytesOfTopic = 6, 300, 1024
+	for _, t := range m.Topics {
+		n += bytesOfTopic + int64(t.Partitions)*int64(namesOfPartition*len(t.Name)+otherBytesOfPartition)
+	}
+	return n
 }
 
 func newReserve(o *Options, logs *log.Workers) *reserve {

@@ -9,13 +9,24 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/partition/cleaner"
+	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/store/kraft"
+	"github.com/oncelog/oncelog/internal/store/statetopic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
 )
+
+// startup is one call of Open. It has the state that the catalog does not need once it is open.
+type startup struct {
+	c        *Catalog
+	anchor   *vfs.Anchor // is part of every file system of the catalog
+	madeDir  bool        // the directory did not exist before
+	suspects suspects    // the damage that the reads so far have found
+	survey               // the result of the last read
+}
 
 // Open opens a data directory: one of Kafka, one of oncelog, or an empty one. If only the last
 // element of its path is missing, it creates the directory, unless read-only.
@@ -41,13 +52,19 @@ func Open(o Options) (*Catalog, error) {
 	return s.c, nil
 }
 
-// advice returns what a user can do about the error of a startup.
-func (s *startup) advice(err error) string {
-	if r := s.c.reserve; r != nil && vfs.IsFull(err) {
-		return r.advice(s.c.o.JournalBytes)
+// Recover opens a data directory and closes it, which rebuilds everything that can be derived.
+// Nothing expires.
+func Recover(ctx context.Context, o Options) error {
+	o.ReadOnly, o.AcceptForeign, o.RetentionInterval, o.ProducerExpiration = false, false, forever, forever
+	c, err := Open(o)
+	if err != nil {
+		return err
 	}
-	return datadir.Advice(err)
+	return c.Close(ctx)
 }
+
+// forever is longer than every expiration.
+const forever = 100 * 365 * 24 * time.Hour
 
 // newCatalog returns a catalog that has not touched its directory yet.
 func newCatalog(o Options) *Catalog {
@@ -66,15 +83,6 @@ func newCatalog(o Options) *Catalog {
 	c.background, c.stop = context.WithCancel(context.Background())
 	c.declareTasks()
 	return c
-}
-
-// startup is one call of Open. It has the state that the catalog does not need once it is open.
-type startup struct {
-	c        *Catalog
-	anchor   *vfs.Anchor // is part of every file system of the catalog
-	madeDir  bool        // the directory did not exist before
-	suspects suspects    // the damage that the reads so far have found
-	survey               // the result of the last read
 }
 
 // run locks, reads and recovers the directory, and starts the background work.
@@ -263,16 +271,64 @@ func (s *startup) reportRefused() {
 	}
 }
 
-// forever is longer than every expiration.
-const forever = 100 * 365 * 24 * time.Hour
-
-// Recover opens a data directory and closes it, which rebuilds everything that can be derived.
-// Nothing expires.
-func Recover(ctx context.Context, o Options) error {
-	o.ReadOnly, o.AcceptForeign, o.RetentionInterval, o.ProducerExpiration = false, false, forever, forever
-	c, err := Open(o)
-	if err != nil {
-		return err
+// proveStates determines how many partitions the state topics that Kafka created have, and
+// corrects numbers that an earlier startup stored.
+func (s *startup) proveStates() error {
+	c := s.c
+	if s.manifest.IsMember() {
+		return nil
 	}
-	return c.Close(ctx)
+	hasForeign := slices.ContainsFunc(s.manifest.Topics, func(t datadir.Topic) bool { return t.Foreign })
+	c.node = c.node || (hasForeign && !c.found.Own)
+	for _, name := range [...]string{topic.ConsumerOffsets, topic.TransactionState, topic.ShareGroupState} {
+		i, found := s.manifest.Find(name)
+		if !found || !s.manifest.Topics[i].Foreign {
+			continue
+		}
+		t := s.manifest.Topics[i]
+		if t.Partitions, t.Assumed = s.countPartitions(t); t.Partitions == 0 {
+			t.Partitions, t.Unproven = max(s.manifest.Topics[i].Partitions, 1), true
+		}
+		if stored := s.stored(t); name == topic.ConsumerOffsets && !t.Unproven && stored > 0 && stored != t.Partitions {
+			t.Former = stored
+		}
+		if t != s.manifest.Topics[i] {
+			s.manifest, s.changed = s.manifest.With(t), true
+		}
+	}
+	c.setTopics(s.manifest)
+	return nil
+}
+
+// countPartitions returns how many partitions a state topic has, or 0 if that is not known.
+// assumed is set if others may be in another directory.
+func (s *startup) countPartitions(t datadir.Topic) (total int32, assumed bool) {
+	c := s.c
+	if c.found.Own { // the store has created the topic, and has lost its manifest since
+		return 1, false
+	}
+	if total := c.cluster[t.Name]; total > 0 {
+		return total, false
+	}
+	found := c.StateTopic(t.Name)
+	found.Total = s.stored(t)
+	total, proven := statetopic.Count(found, c.checkpoints.StatePartitions(), func(tp topic.Partition) *log.Log { return c.partitionMap.find(tp).log })
+	return total, !proven
+}
+
+// stored returns the number of partitions that an earlier startup stored, or 0.
+func (s *startup) stored(t datadir.Topic) int32 {
+	c := s.c
+	if i, found := c.manifest.Find(t.Name); found && c.manifest.Topics[i].ID == t.ID {
+		return c.manifest.Topics[i].Partitions
+	}
+	return 0
+}
+
+// advice returns what a user can do about the error of a startup.
+func (s *startup) advice(err error) string {
+	if r := s.c.reserve; r != nil && vfs.IsFull(err) {
+		return r.advice(s.c.o.JournalBytes)
+	}
+	return datadir.Advice(err)
 }
