@@ -21,8 +21,8 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
-// cleaning is a log as its cleaner sees it; cleaner.Log describes the methods. Those that change
-// files are in swap.go. One goroutine at a time may clean a log.
+// cleaning is a log as its cleaner sees it; cleaner.Log describes the methods.
+// One goroutine at a time may clean a log.
 type cleaning struct{ log *Log }
 
 // Cleaning returns what the cleaner needs of the log.

@@ -327,7 +327,7 @@ func (c *Copy) view() *view {
 	return v // segments between them are gone
 }
 
-// This file lets retention go on during a slow copy. The log removes its segments as usual, and the copy
+// Retention can go on during a slow copy. The log removes its segments as usual, and the copy
 // keeps open those that it has not read yet. The space of each is free as soon as the copy is done with it.
 
 // copySet has the copies of a log that are in progress.

@@ -140,7 +140,7 @@ func (s sender) Done(segments ...*segment.Segment) {
 	}
 }
 
-// This file has the parts of a Copy one by one, for a restore point, which takes only the parts
+// The next methods return the parts of a Copy one by one, for a restore point, which takes only the parts
 // that the previous point lacks.
 
 // Segments returns the segments of the copy from the one that contains an offset on, or from the

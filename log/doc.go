@@ -57,16 +57,16 @@ package log
 //
 // docs/internals/architecture.md walks through an append. Read its files in this order:
 //
-//	append.go   the checks and changes of one append, under the append lock
-//	admit.go    what an append can lack, and the one loop that retries it
-//	turn.go     the waits for the append lock, and the operations that hold it
-//	wal.go      where the bytes go
-//	await.go    waiting for durability
-//	wait.go     the one place where a caller sleeps
-//	journal.go  what the log and the journal ask of each other
-//	flush.go    the flush lock, and the syncs under it
-//	workers.go  the background jobs
-//	failure.go  which errors disable appends, and how they are reported
+//	append.go     the checks and changes of one append, under the append lock
+//	admit.go      what an append can lack, and the one loop that retries it
+//	turn.go       the waits for the append lock, and the operations that hold it
+//	wal.go        where the bytes go
+//	await.go      waiting for durability
+//	wait.go       the one place where a caller sleeps
+//	journal.go    what the log and the journal ask of each other
+//	flush.go      the flush lock, and the syncs under it
+//	workers.go    the background jobs
+//	lifecycle.go  which errors disable appends, and how they are reported
 //
 // A batch that was not written is in no index, not in the producer state, and not below a frontier.
 //

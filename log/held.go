@@ -147,7 +147,7 @@ func (h held) AwaitEpoch(epoch int32) { h.log.epochs.Await(epoch) }
 // StoredEpochs returns the leader epochs without one that awaits its first batch.
 func (h held) StoredEpochs() []checkpoint.EpochEntry { return h.log.epochs.Stored() }
 
-// This file has what a store's producer needs to know about a log without waiting.
+// The next methods return what a store's producer needs to know about a log without waiting.
 
 // LiveConfig does the same as Log.Config without a copy. The result must not be modified.
 func (h held) LiveConfig() *Config { return h.log.config.Load() }

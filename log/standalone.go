@@ -332,7 +332,7 @@ func (p *loader) storePoints(ctx context.Context) error {
 	return vfs.NoSpace(file.Write(logdir.Points{LogStart: file.Points.LogStart, Closed: true}))
 }
 
-// This file uses the space that a log which stores its own points reserves for a full disk; see logdir.Spare.
+// A log that stores its own points also reserves space for a full disk; see logdir.Spare.
 // Recovery gets all of that space, and a pass that raises the log start gets it when a step finds no other.
 
 // openSpare is the first step of a recovery. If the caller keeps the points from now on, it frees the space for good.

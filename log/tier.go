@@ -168,7 +168,7 @@ func (t *tiering) Persist(ctx context.Context) error {
 	return t.locked(ctx, func() error { return t.recordPoints(ctx) })
 }
 
-// The store reads the offsets before the first segment from its bucket. These methods join what it
+// The store reads the offsets before the first segment from its bucket. The next four methods join what it
 // finds there with the log.
 
 // Remote returns the result of a read at offset that has found the batches up to next in a bucket.

@@ -383,7 +383,7 @@ func batchStart(s *segment.Segment, offset int64) (int64, error) {
 	return 0, fmt.Errorf("%w: %d", ErrNotBatchBoundary, offset)
 }
 
-// This file has the steps of a truncation that cut the segments and what is derived from them.
+// The remaining steps of a truncation cut the segments and what is derived from them.
 
 // truncateMemory writes what stays of the write buffer into the files, and removes the rest.
 func (l *Log) truncateMemory(v *view, i int, pos int64) error {

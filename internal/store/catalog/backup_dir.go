@@ -293,7 +293,7 @@ func (d *backupDir) publish() error {
 	return err
 }
 
-// This file decides which existing directories a copy may fill, and which of their entries belong to a store.
+// The functions below decide which existing directories a copy may fill, and which of their entries belong to a store.
 
 // checkVacant returns an error unless the target is empty, or has an incomplete copy. For a restore it is enough
 // that Open would find no topic, user or setting there.

@@ -55,7 +55,7 @@ type CutPartition struct {
 	copy *log.Copy // nil after Release
 }
 
-// CutFiles reads the parts of a partition as of a Cut. See log/copy_cut.go and log/copy_spare.go.
+// CutFiles reads the parts of a partition as of a Cut. See log/copy_send.go.
 type CutFiles interface {
 	Segments(from int64) ([]*segment.Segment, error)
 	Acquire(*segment.Segment) (*segment.Handle, error)

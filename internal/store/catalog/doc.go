@@ -22,7 +22,7 @@
 //	startup         startup*.go       one call of Open: it reads, checks and recovers the directory
 //	loader          loader.go         loads one log; every log gets its options here
 //	growth          grow.go           one change that creates partitions
-//	backup          backup*.go        one call of Snapshot
+//	backup          backup.go         one call of Snapshot
 //	shutdown        close.go          the first call of Close
 //	maintenance     maintain.go       checkpoints, retention and the expiry of producers
 //	backing         backing.go        the journal and the mapped file
@@ -79,7 +79,7 @@
 //
 // # In a cluster
 //
-// See Member. The files member*.go have what differs, and enact.go where a change is committed.
+// See Member. The files member*.go have what differs, and change.go where a change is committed.
 //
 // # Concurrency
 //
