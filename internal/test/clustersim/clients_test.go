@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/cluster/node"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
@@ -174,7 +175,7 @@ func (r request) send(s *oncelog.Store) (oncelog.Appended, error) {
 
 // isInBucket reports whether a store has a record only in its bucket.
 func isInBucket(s *oncelog.Store, tp oncelog.TopicPartition, offset int64) bool {
-	l, err := s.Partition(tp)
+	l, err := owner.Inside(s).Log(tp)
 	if err != nil {
 		return false
 	}

@@ -33,6 +33,7 @@ var (
 		"log/bucket/s3bucket":           {"github.com/aws/aws-sdk-go-v2", "github.com/aws/smithy-go"},
 		"broker/internal/bearer":        {"github.com/go-jose/go-jose/v4"},
 		"cmd/oncelog/internal/client":   {"golang.org/x/oauth2"},
+		"internal/test/kafkadir":        {"golang.org/x/tools/txtar"},
 		"internal/test/openid":          {"github.com/go-jose/go-jose/v4"},
 		"internal/test/oauthcheck":      {"github.com/twmb/franz-go", "golang.org/x/oauth2"},
 		"internal/cluster/node":         raftModules,

@@ -5,6 +5,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -38,7 +39,7 @@ func (h *history) resendLate() {
 // retryLast sends the last five batches of every producer again.
 func (h *history) retryLast() {
 	for _, tp := range h.partitions {
-		l, err := h.store.Partition(tp)
+		l, err := owner.Inside(h.store).Log(tp)
 		if err == nil {
 			err = rig.RetryLast(h.ctx, l)
 		}
