@@ -7,12 +7,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/test/tutorial"
 )
 
 // TestLibraryTutorial builds the program of the library tutorial, runs the commands of that page
 // and compares their output. The function in the README is compiled with the program.
 func TestLibraryTutorial(t *testing.T) {
+	sample.Slow(t)
 	const page = "docs/getting-started/library.md"
 	const readmeHead = "package main\n\nimport (\n\t\"context\"\n\n\t\"github.com/oncelog/oncelog\"\n)\n\n"
 	dir := t.TempDir()
@@ -21,6 +23,7 @@ func TestLibraryTutorial(t *testing.T) {
 
 // TestLogTutorial does the same for a log without a store.
 func TestLogTutorial(t *testing.T) {
+	sample.Slow(t)
 	runPage(t, "docs/getting-started/log.md", filepath.Join(t.TempDir(), "notes"), 3)
 }
 

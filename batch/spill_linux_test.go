@@ -9,11 +9,13 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/spill"
 	"github.com/oncelog/oncelog/internal/basics/spill/spilltest"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // TestRecords_BeyondTheMemory: records that do not fit into the memory of the process are read outside the heap. If
 // no file can be created for them, they are still read.
 func TestRecords_BeyondTheMemory(t *testing.T) {
+	sample.Slow(t)
 	value := bytes.Repeat([]byte("0123456789abcdef"), 2<<20)
 	for _, codec := range []Codec{CodecGzip, CodecSnappy, CodecLZ4, CodecZstd} {
 		var w Builder
@@ -135,6 +137,7 @@ func TestRecords_TemporaryFileFailsLater(t *testing.T) {
 
 // TestValidate_TemporaryFileFailsLater: the file fails after the decompression, while the records are checked.
 func TestValidate_TemporaryFileFailsLater(t *testing.T) {
+	sample.Slow(t)
 	dir := t.TempDir()
 	defer spill.Limit(dir, 1<<20)()
 	const count = 600_000 // so that the check takes a while

@@ -6,6 +6,8 @@ import (
 	"runtime"
 	"runtime/debug"
 	"testing"
+
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // purse is a Budget that counts, and refuses more than max.
@@ -35,6 +37,7 @@ func allocated(do func()) int {
 
 // TestUnpack_Budget: every codec asks the budget before it allocates, and for not much more.
 func TestUnpack_Budget(t *testing.T) {
+	sample.Slow(t)
 	const tables = 1 << 20 // of a codec
 	for _, size := range []int{100_000, 3 << 20, 30 << 20} {
 		for c := CodecGzip; c <= CodecZstd; c++ {

@@ -6,10 +6,12 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	cases "github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // Whatever the call, a round counts the batches and bytes that the store got.
 func TestLoad_CountsWhatEachCallAppends(t *testing.T) {
+	cases.Slow(t)
 	for _, call := range []Call{CallOne, CallAll, CallDraft} {
 		for _, timed := range []bool{false, true} {
 			c, err := Config{Workload: Append, Level: "os", Call: call, Timed: timed, RecordsPerBatch: 2, Partitions: 2, Bytes: 600 << 10, FS: oncelog.NewMemFS()}.Normalize()
@@ -34,6 +36,7 @@ func TestLoad_CountsWhatEachCallAppends(t *testing.T) {
 // TestLoad_Compression checks with the store's own counts that a round counts the bytes both before and
 // after compression. The store refuses a wrong checksum or sequence, and does not count a duplicate.
 func TestLoad_Compression(t *testing.T) {
+	cases.Slow(t)
 	for _, c := range []Config{
 		{Codec: "lz4"}, {Codec: "snappy", Producer: Plain}, {Codec: "gzip", Call: CallAll}, {Codec: "zstd", Call: CallDraft},
 	} {

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	cases "github.com/oncelog/oncelog/internal/test/sample"
 )
 
 func TestCoreCounts(t *testing.T) {
@@ -41,6 +43,7 @@ func TestUsageCounters(t *testing.T) {
 }
 
 func TestSuite_Cores(t *testing.T) {
+	cases.Slow(t)
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
 	s := SuiteConfig{Only: []string{"cores"}, Base: Config{Rounds: 1, Length: time.Millisecond, Bytes: 1 << 20}}
 	r, err := Suite(t.Context(), workspace(t), s)

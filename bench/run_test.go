@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	cases "github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // small returns a workload with so few bytes that it takes milliseconds.
@@ -38,6 +39,7 @@ func workspace(t *testing.T) *Workspace {
 // TestWorkloads runs each workload and checks that all sides have all rounds, with
 // operations in each.
 func TestWorkloads(t *testing.T) {
+	cases.Slow(t)
 	with := func(w Workload, change func(c *Config)) Config {
 		c := small(w)
 		change(&c)
@@ -131,6 +133,7 @@ func checkReport(t *testing.T, r *Report, rounds int) {
 }
 
 func TestLimits(t *testing.T) {
+	cases.Slow(t)
 	c := small(Limits)
 	r, err := Run(t.Context(), workspace(t), c)
 	if err != nil {

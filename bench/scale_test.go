@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 
 	"github.com/oncelog/oncelog"
+	cases "github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // knownGrowth has the costs that grow faster than they should, and are known to.
@@ -23,6 +24,7 @@ var knownGrowth = map[string]Growth{
 // TestScale_Growth checks by counting that no cost grows faster with the size of the work than
 // it should. Time and processor time do not count.
 func TestScale_Growth(t *testing.T) {
+	cases.Slow(t)
 	if raceEnabled {
 		t.Skip("the race detector allocates")
 	}

@@ -8,12 +8,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	cases "github.com/oncelog/oncelog/internal/test/sample"
 )
 
 var jargon = regexp.MustCompile(`floor|prototype|raw |level|beside|P\d`)
 
 // TestSuite measures all goals with minimal data.
 func TestSuite(t *testing.T) {
+	cases.Slow(t)
 	before := scales[Quick]
 	defer func() { scales[Quick] = before }()
 	scales[Quick] = scale{rounds: 1, few: 1, length: time.Millisecond, warmup: time.Millisecond, burst: 64 << 10,
@@ -123,6 +126,7 @@ func TestSuiteInterrupted(t *testing.T) {
 
 // TestSuite_IdleGoroutines checks that the goroutines of the store itself are not charged to its partitions.
 func TestSuite_IdleGoroutines(t *testing.T) {
+	cases.Slow(t)
 	r, err := Suite(t.Context(), workspace(t), SuiteConfig{Only: []string{"idle"}})
 	if err != nil {
 		t.Fatal(err)

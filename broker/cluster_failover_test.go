@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // numbered returns a request with a record of a producer for each of the first partitions.
@@ -35,6 +36,7 @@ func producerAt(k *bed, id string) batch.Producer {
 // TestFailover_DeafLeader: a leader that hears no follower acknowledges nothing, answers no read,
 // and has no error after which a client would give up. What it has sent is stored once.
 func TestFailover_DeafLeader(t *testing.T) {
+	sample.Slow(t)
 	t.Parallel()
 	k := newBed(t, Options{})
 	p := producerAt(k, "")
@@ -157,6 +159,7 @@ func checkEpochs(k *bed, first int32) {
 // TestFailover_Client: a client notices neither a leader that stops nor one that is killed, and its
 // group goes on without a rebalance.
 func TestFailover_Client(t *testing.T) {
+	sample.Slow(t)
 	t.Parallel()
 	t.Run("classic", func(t *testing.T) { failOverUnderClient(t, kgo.Balancers(kgo.CooperativeStickyBalancer())) })
 	t.Run("consumer", func(t *testing.T) { failOverUnderClient(t, kgo.ServerSideBalancer()) })
@@ -197,6 +200,7 @@ func failOverUnderClient(t *testing.T, protocol kgo.Opt) {
 
 // TestFailover_FollowerCutOff: a follower that hears no leader never calls an offset out of range.
 func TestFailover_FollowerCutOff(t *testing.T) {
+	sample.Slow(t)
 	t.Parallel()
 	k := newBed(t, Options{})
 	cut := k.follower(k.inSync())
@@ -284,6 +288,7 @@ func TestFailover_StuckProducer(t *testing.T) {
 // TestFailover_InheritedStuckProducer checks that a producer whose offsets were announced to the former leader loses
 // its silent connection to the new one, and can then send them. A connection that has done other work stays open.
 func TestFailover_InheritedStuckProducer(t *testing.T) {
+	sample.Slow(t)
 	t.Parallel()
 	k := newBed(t, Options{})
 	p := producerAt(k, "stuck")

@@ -20,11 +20,13 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/internal/cluster/member"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
 // TestLease runs its cases all at once, because they spend their time waiting for leases to expire.
 func TestLease(t *testing.T) {
+	sample.Slow(t)
 	t.Parallel()
 	var all sync.WaitGroup
 	for name, run := range map[string]func(*testing.T){

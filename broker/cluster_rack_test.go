@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // lastSource is a hook of a client. It has the node that sent the last batch.
@@ -28,6 +30,7 @@ func TestCluster_ClientReadsInItsRack(t *testing.T) {
 // TestCluster_ClientLeavesStuckFollower: a consumer with default settings goes back to the leader when the
 // follower in its rack cannot serve, although the leader epoch stays the same.
 func TestCluster_ClientLeavesStuckFollower(t *testing.T) {
+	sample.Slow(t)
 	t.Parallel()
 	k, disks := bedWithDisks(t)
 	checkLeavesRack(t, k, func(near int32) {

@@ -22,6 +22,7 @@ import (
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/cluster"
 	"github.com/oncelog/oncelog/internal/cluster/member"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // askAll sends the oldest and the newest version of each API that needs a leader to a node.
@@ -48,6 +49,7 @@ func refusedWith(resp kmsg.Response, wanted ...int16) bool {
 // TestCluster_EveryAPI: a follower has Kafka's code for a wrong broker, or the answer of the leader.
 // A node without a majority has only codes after which clients try again.
 func TestCluster_EveryAPI(t *testing.T) {
+	sample.Slow(t)
 	t.Parallel()
 	k := newBed(t, Options{KeepTopics: true})
 	k.inOneTerm(func(c *checks, _, follower int32) {

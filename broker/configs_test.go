@@ -17,6 +17,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -163,6 +164,7 @@ func (h *history) create(name string) kmsg.CreateTopicsResponseTopic {
 // TestConfigs_IndependentOfHistory: after any changes, a topic is described and works like a new
 // one with the same settings, also in a program that opens the directory afterwards.
 func TestConfigs_IndependentOfHistory(t *testing.T) {
+	sample.Slow(t)
 	for seed := range uint64(6) {
 		h := &history{t: t, random: rand.New(rand.NewPCG(seed, 0)), set: map[string]string{}}
 		h.options.Store = oncelog.Options{FS: oncelog.NewMemFS(), Direct: true}

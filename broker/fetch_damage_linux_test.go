@@ -12,11 +12,13 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // A bit flips in a batch that was sent before: one that is copied, one that is mapped, and one that
 // goes from its file to the socket. A cluster answers with a code after which clients try again.
 func TestFetch_DamagedBatchIsNotSent(t *testing.T) {
+	sample.Slow(t)
 	aloneAndInCluster(t, func(t *testing.T, b *Broker, dir string) {
 		sizes := []int{100, 100_000, 2 * sendFileMin}
 		if err := b.Store().CreateTopic(t.Context(), "orders", oncelog.TopicConfig{Partitions: len(sizes)}); err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // awaitCheckpoint waits until the batch at an offset of a partition of "orders" may be sent from its file.
@@ -88,6 +89,7 @@ func noiseIn(t *testing.T, b *Broker, partition int, size int) []byte {
 // TestFetch_PartitionsOfEverySize mixes records that are copied, written from memory and sent from
 // their file, in versions that end with records and with tags.
 func TestFetch_PartitionsOfEverySize(t *testing.T) {
+	sample.Slow(t)
 	aloneAndInCluster(t, func(t *testing.T, b *Broker, _ string) {
 		sizes := []int{sendFileMin, 10, copiedMax, 900_000, 300_000, 50_000, 0, 400_000, 250_000}
 		const late = 7 // this partition has no checkpoint

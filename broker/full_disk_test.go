@@ -11,11 +11,13 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // TestProduce_FullDisk: on a full device producers get a storage error, after which clients try
 // again, and consumers go on. When there is room, so do producers.
 func TestProduce_FullDisk(t *testing.T) {
+	sample.Slow(t)
 	t.Parallel() // it waits
 	fs := oncelog.NewMemFS()
 	b := start(t, "", broker.Options{Store: oncelog.Options{FS: fs}})

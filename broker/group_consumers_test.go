@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // protocols are those by which consumers form a group.
@@ -144,6 +145,7 @@ func produceTo(t *testing.T, b *broker.Broker, topic string, from, to int) {
 // rebalance can follow the restart at any time, and the members commit after each poll. Their sessions outlast
 // every wait of the test, so a member that is slow keeps its partitions, and only leaving hands them over.
 func TestGroup_Consumers(t *testing.T) {
+	sample.Slow(t)
 	for name, protocol := range protocols {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

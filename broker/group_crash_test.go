@@ -7,11 +7,13 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // TestGroup_PowerLoss: the machine of the broker fails again and again, while members join and
 // leave. Each time the consumers find together again, and no record is missed.
 func TestGroup_PowerLoss(t *testing.T) {
+	sample.Slow(t)
 	for name, protocol := range protocols {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
@@ -17,6 +18,7 @@ import (
 // consumer joins and those that are members stay. When the partition is opened again, the group
 // goes on.
 func TestGroup_FailedDevice(t *testing.T) {
+	sample.Slow(t)
 	for _, kind := range []faultfs.Kind{faultfs.Write, faultfs.Sync} {
 		for name, protocol := range protocols {
 			t.Run(kind.String()+" "+name, func(t *testing.T) {

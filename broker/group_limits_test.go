@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // askCoordinator sends a request in its version, and returns the response.
@@ -194,6 +195,7 @@ func TestGroup_MemoryOfManyGroups(t *testing.T) {
 // TestGroup_MemoryOfOffsets: when offsets take all that they may, there are no new ones and no new
 // groups until some are deleted. Those that exist can be committed.
 func TestGroup_MemoryOfOffsets(t *testing.T) {
+	sample.Slow(t)
 	b := start(t, "", broker.Options{RequestBytesMax: 1 << 20, MemoryMax: 8 << 20, Store: oncelog.Options{Durability: oncelog.DurabilityOS}})
 	create(t, b, "orders", 1)
 	w := dial(t, b)

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // bill consumes orders and makes one bill of each, in transactions, until ctx ends.
@@ -48,6 +49,7 @@ func bill(ctx context.Context, t *testing.T, b *broker.Broker, id string, protoc
 // TestGroup_Transactions: consumers come and go, and the broker restarts, while they turn orders
 // into bills; there is one bill of each order.
 func TestGroup_Transactions(t *testing.T) {
+	sample.Slow(t)
 	for name, protocol := range protocols {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -7,11 +7,14 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // TestConnections_Idle: thousands of connections that do nothing take little, and do not slow down
 // others.
 func TestConnections_Idle(t *testing.T) {
+	sample.Slow(t)
 	const n = 4000
 	b := limited(t, Options{ConnectionsMax: n + 100})
 	worker := client(t, b)

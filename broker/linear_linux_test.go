@@ -9,6 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sys/unix"
+
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // vary makes the numbers or the texts in an element of a list differ from those in the others.
@@ -69,6 +71,7 @@ func workOf(t *testing.T, b *Broker, req kmsg.Request) time.Duration {
 // TestLinear_EveryAPI: 32 times the elements take far less than 1024 times the work, whether
 // they are the same, or have other numbers or names.
 func TestLinear_EveryAPI(t *testing.T) {
+	sample.Slow(t)
 	const few, many, factorMax = 250, 8000, 128
 	changes := map[string]func(reflect.Value, int){
 		"the same": func(reflect.Value, int) {},

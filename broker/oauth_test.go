@@ -28,6 +28,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/internal/test/openid"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // TestOAuth_InvalidTokens: each check refuses a token on every node, and the log has the reason.
@@ -143,6 +144,7 @@ func TestOAuth_Quota(t *testing.T) {
 
 // TestOAuth_Keys: tokens with unknown keys cause few requests, and none to the URLs in them. A new key works at once.
 func TestOAuth_Keys(t *testing.T) {
+	sample.Slow(t)
 	withTokenBeds(t, nil, func(t *testing.T, k *tokenBed) {
 		own := openid.NewKey("ES256")
 		var visits atomic.Int64
@@ -213,6 +215,7 @@ func TestOAuth_ProviderDown(t *testing.T) {
 }
 
 func TestOAuth_KeysFile(t *testing.T) {
+	sample.Slow(t)
 	first, second := openid.NewKey("ES256"), openid.NewKey("EdDSA")
 	write := func(file string, key openid.Key) {
 		if err := os.WriteFile(file, openid.KeySet(key), 0o600); err != nil {
@@ -236,6 +239,7 @@ func TestOAuth_KeysFile(t *testing.T) {
 
 // TestOAuth_Sessions: a session ends with its token or at the limit, unless the same user renews it.
 func TestOAuth_Sessions(t *testing.T) {
+	sample.Slow(t)
 	limits := func(l *Listener) { l.LoginMax, l.OAuth.LoginMax = time.Minute, 10*time.Minute }
 	withTokenBeds(t, limits, func(t *testing.T, k *tokenBed) {
 		b, metadata := k.node(), metadataOfTopic("orders")
@@ -290,6 +294,7 @@ func (k *tokenBed) sessionUntil(t *testing.T, b *Broker, expires time.Time) *pip
 // TestOAuth_SessionsThatWait: a Fetch does not wait beyond its session, records that a quota has held back beyond
 // it are stored, and renewals wait for each other.
 func TestOAuth_SessionsThatWait(t *testing.T) {
+	sample.Slow(t)
 	withTokenBeds(t, func(l *Listener) { l.OAuth.LoginMax = 2 * time.Second }, func(t *testing.T, k *tokenBed) {
 		b, token := k.single, k.provider.Token("admin", nil)
 		if k.cluster != nil {
@@ -337,6 +342,7 @@ func (r *renewals) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ ti
 
 // TestLogin_ClientRenews: with each mechanism, franz-go renews its sessions on the same connections while it produces.
 func TestLogin_ClientRenews(t *testing.T) {
+	sample.Slow(t)
 	withTokenBeds(t, func(l *Listener) { l.LoginMax = 2 * time.Second }, func(t *testing.T, k *tokenBed) {
 		acl := kmsg.CreateACLsRequestCreation{ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: "orders", ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
 			Principal: "User:alice", Host: "*", Operation: kmsg.ACLOperationWrite, PermissionType: kmsg.ACLPermissionTypeAllow}

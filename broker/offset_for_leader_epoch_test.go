@@ -17,6 +17,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/broker/brokertest"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // losing is a broker at level os with the topic "t".
@@ -54,6 +55,7 @@ func (b losing) write(prefix string, n int) (values []string) {
 }
 
 func TestPowerLoss_ConsumerSkipsNoNewRecord(t *testing.T) {
+	sample.Slow(t)
 	for _, kept := range []int{0, 5} {
 		b := startLosing(t)
 		b.write("kept", kept)

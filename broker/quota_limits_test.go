@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // untilOpen waits until the broker has so many connections.
@@ -19,6 +20,7 @@ func untilOpen(t *testing.T, b *Broker, connections int) {
 
 // TestQuota_ClientGone: a throttled connection ends with its client, unless it has records to apply.
 func TestQuota_ClientGone(t *testing.T) {
+	sample.Slow(t)
 	t.Parallel()
 	b := withOrders(t, Options{}, 1)
 	other, gone, unread := newPipeline(t, b), newPipeline(t, b), newPipeline(t, b)
@@ -39,6 +41,7 @@ func TestQuota_ClientGone(t *testing.T) {
 // TestQuota_LeavesConnections: a throttled client that gives up its connections with unread requests does not
 // lock others out.
 func TestQuota_LeavesConnections(t *testing.T) {
+	sample.Slow(t)
 	t.Parallel()
 	const most = 6
 	b, req := withOrders(t, Options{ConnectionsMax: most}, 1), newTopic(7, "a", 1)
@@ -59,6 +62,7 @@ func TestQuota_LeavesConnections(t *testing.T) {
 // TestQuota_FullDebt: while further bytes would be free, a new connection gets no records in. Those that their
 // client would not send again wait, and are not lost.
 func TestQuota_FullDebt(t *testing.T) {
+	sample.Slow(t)
 	t.Parallel()
 	b := withOrders(t, Options{}, 1)
 	other, req := newPipeline(t, b), produceOrders(zeros(t, batch.Plain, 1000))

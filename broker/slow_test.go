@@ -21,6 +21,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -205,6 +206,7 @@ func TestSlow_SilentAfterLargeRequest(t *testing.T) {
 }
 
 func TestSlow_Downloads(t *testing.T) {
+	sample.Slow(t)
 	withAndWithoutTLS(t, func(t *testing.T, secure bool) {
 		k := newSlowBed(t, secure, oncelog.Options{Pread: true})
 		k.produceAndFetch()
@@ -269,6 +271,7 @@ func TestSlow_SpoolFails(t *testing.T) {
 
 // TestSlow_ClientsLeave: the spool is free again when its clients are gone, or when the broker stops.
 func TestSlow_ClientsLeave(t *testing.T) {
+	sample.Slow(t)
 	k := newSlowBed(t, true, oncelog.Options{})
 	k.produceAndFetch()
 	for _, stops := range []bool{false, true} {

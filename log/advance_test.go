@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -116,6 +117,7 @@ func TestAdvance_EndsWithTheTraffic(t *testing.T) {
 
 // A log with steady traffic allocates 12 MiB or more at a time, never in an append, and gives nothing back.
 func TestAdvance_BusyLogAllocatesRarely(t *testing.T) {
+	sample.Slow(t)
 	for _, segmentMiB := range []int{4, 40} {
 		t.Run(fmt.Sprint("segmentMiB=", segmentMiB), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

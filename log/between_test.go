@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -13,6 +14,7 @@ import (
 // are allowed. It checks the log after a crash: no recovery point is after a segment that is
 // not sealed, and every snapshot has the state at its offset.
 func TestMaintenance_ConcurrentAppends(t *testing.T) {
+	sample.Slow(t)
 	seeds := uint64(8)
 	if raced {
 		seeds = 3

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -46,6 +47,7 @@ func leaves(mem *vfs.Mem, r *rand.Rand, between int) []left {
 // that was truncated or deleted, and the state that matches its batches. Some of the recoveries
 // are interrupted in the same way.
 func TestCrash(t *testing.T) {
+	sample.Slow(t)
 	for _, s := range scenarios {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()

@@ -32,6 +32,7 @@ var faults = []struct {
 // nothing fails. Every failure must return an error with a type, what readers saw must stay
 // readable, and what was acknowledged must survive the end of the process and a power loss.
 func TestFaults(t *testing.T) {
+	sample.Slow(t)
 	for _, s := range scenarios {
 		for _, fault := range faults {
 			t.Run(s.name+"/"+fault.name, func(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
@@ -26,6 +27,7 @@ import (
 // Empty or missing transaction indexes are omitted, because they mean that nothing was aborted.
 // So are indexes that end between two entries: Kafka's format does not show that.
 func TestLoad_DerivedFiles(t *testing.T) {
+	sample.Slow(t)
 	r := rand.New(rand.NewPCG(3, 3))
 	random := make([]byte, 997)
 	for i := range random {
@@ -113,6 +115,7 @@ func (m *machine) readOnly() {
 // TestLoad_SnapshotDamaged damages the newest producer snapshot in every way. The older one and
 // the log must give the same state.
 func TestLoad_SnapshotDamaged(t *testing.T) {
+	sample.Slow(t)
 	origin := newMachine(t, small)
 	origin.ok(origin.appendMany(37))
 	origin.ok(origin.close())

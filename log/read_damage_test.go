@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -161,6 +162,7 @@ func txnIndexHarms(whole []byte) map[string][]byte {
 }
 
 func TestRead_DamagedTxnIndexChangesNoOutcome(t *testing.T) {
+	sample.Slow(t)
 	origin := newDirectBed(t, Config{SegmentBytes: 1600})
 	want := mixedTransactions(origin, 1, 56)
 	paths := origin.paths(segment.KindTxnIndex)
@@ -260,6 +262,7 @@ func appendTimed(b *bed, n int64) {
 }
 
 func TestOffsetForTime_DamageGivesNoWrongOffset(t *testing.T) {
+	sample.Slow(t)
 	const n = 18
 	origin := newDirectBed(t, Config{SegmentBytes: 500, IndexIntervalBytes: 100})
 	appendTimed(origin, n)

@@ -30,6 +30,7 @@ func timed(n int, ms int64) batch.Batch {
 // TestRead_FlippedIndex flips every bit of the offset and the time index of a sealed segment,
 // one at a time. Every record must still be found, by offset and by time.
 func TestRead_FlippedIndex(t *testing.T) {
+	sample.Slow(t)
 	const spacing = 10 // ms from batch to batch
 	b := newBed(t, Config{SegmentBytes: 6000, IndexIntervalBytes: 300})
 	var batches []batch.Batch

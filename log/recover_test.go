@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
@@ -39,6 +40,7 @@ func sizeOf(batches []batch.Batch) (size int) {
 // allocated space, or random bytes. What is appended after the recovery must survive two more
 // crashes.
 func TestRecover_TornTail(t *testing.T) {
+	sample.Slow(t)
 	origin := unclean(t, 5, 8)
 	last := len(origin.batches[len(origin.batches)-1])
 	r := rand.New(rand.NewPCG(1, 1))

@@ -13,6 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -216,6 +217,7 @@ func field(pos int, bits byte, batches int) func([]byte, []int) ([]byte, int) {
 // The repair must keep every record of all other batches at its offset, and leave an undamaged
 // log with the same end.
 func TestRepair_EachDamage(t *testing.T) {
+	sample.Slow(t)
 	tried := 0
 	eachClean(t, func(short string, fresh func(testing.TB) *damagedLog) {
 		for _, damage := range damages {

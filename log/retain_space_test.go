@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -50,6 +51,7 @@ func fillUp(t *testing.T, l *Log) {
 
 // Another program takes every free block before each step. The log still opens, reads and deletes.
 func TestFullDisk_OpensReadsAndDeletes(t *testing.T) {
+	sample.Slow(t)
 	const capacity = 1 << 20
 	for seed := range uint64(60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -51,6 +51,7 @@ type walHistory struct {
 
 // TestWriteAheadLog_PowerLoss checks the promises of AppendRecords, Rewind, DeleteRecords and Reset after crashes.
 func TestWriteAheadLog_PowerLoss(t *testing.T) {
+	sample.Slow(t)
 	for seed := range uint64(sample.Size(120, 24)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -45,6 +46,7 @@ func (m *machine) fill(maintained bool) (appended int) {
 // per shortage. Appends are not disabled, reads and markers still work, deleting records frees
 // space, and then appends work again.
 func TestAppend_FullDisk(t *testing.T) {
+	sample.Slow(t)
 	for _, segmentBytes := range []int64{3000, 20_000, 1 << 20} {
 		for _, maintained := range []bool{true, false} {
 			m := newMachine(t, Config{SegmentBytes: segmentBytes, IndexIntervalBytes: 500})

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
@@ -23,6 +24,7 @@ func withoutDescriptor(first, n int) faultfs.Plan {
 // of a truncation on. The truncation either fails and changes nothing, or completes once a
 // descriptor is free.
 func TestTruncate_NoDescriptorLeft(t *testing.T) {
+	sample.Slow(t)
 	for _, to := range []int{0, 5, 20, 36} { // in the first segment, and in the last
 		refused, waited := 0, 0
 		for first, more := 0, true; more; first++ {

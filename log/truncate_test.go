@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
@@ -28,6 +29,7 @@ func follower(t *testing.T, c Config, n int) *machine {
 // TestTruncateEverywhere truncates at every batch, appends, and reopens: state,
 // indexes and files are those of the batches that are left.
 func TestTruncateEverywhere(t *testing.T) {
+	sample.Slow(t)
 	for n := range 38 {
 		for _, how := range []string{"close", "kill", "go on"} {
 			m := follower(t, small, 37)

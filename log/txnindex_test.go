@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // TestTxnIndex_Rebuilt damages the index of aborted transactions of sealed and active segments,
@@ -82,6 +83,7 @@ func (m *machine) readsAborted(want []index.AbortedTxn) {
 // rebuilds them is ended at each of its file operations. What that leaves must not look like a
 // log without aborted transactions.
 func TestTxnIndex_RebuildInterrupted(t *testing.T) {
+	sample.Slow(t)
 	origin := newMachine(t, small)
 	origin.ok(origin.appendMany(59))
 	origin.ok(origin.checkpoint())

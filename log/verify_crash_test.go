@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -29,6 +30,7 @@ func (m *machine) verifyAsLeft() VerifyReport {
 // Whatever file operation a crash interrupts, Verify must find no damage, before and after
 // recovery, and change nothing. An open log must always match its files.
 func TestVerify_AfterCrash(t *testing.T) {
+	sample.Slow(t)
 	notes, seen := 0, 0
 	for _, s := range scenarios {
 		t.Run(s.name, func(t *testing.T) {

@@ -199,6 +199,7 @@ var smallFlips = []string{"epochs/data/ep-1", "idempotent/data/wrap-0", "txn/dat
 // In a partition that was closed cleanly and not compacted, every flipped bit must be found: in
 // records, base offsets, and leader epochs.
 func TestVerify_FlippedBits(t *testing.T) {
+	sample.Slow(t)
 	total := 0
 	for _, root := range kafkaRoots(t) {
 		for _, name := range partitionsIn(t, root) {

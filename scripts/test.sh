@@ -1,12 +1,15 @@
 #!/usr/bin/env bash
-# Runs the tests of the given packages ("make test" and "make test-full").
+# Runs the tests of the given packages.
 #
-#   scripts/test.sh sampled|full TAGS PACKAGE...
+#   scripts/test.sh MODE TAGS PACKAGE...
 #
-# With "sampled", long tests try a sample of their cases (see internal/test/sample). With "full", they
-# try all cases, and the tests of the modules in bench and the short tests of seeded bugs run too.
+#   quick    "make test" leaves out the slow tests, and most suites in internal/test.
+#   sampled  "make test-ci" runs all tests, and the long ones try a sample of their cases (see internal/test/sample).
+#   full     "make test-full" tries all cases, and adds the modules in bench and the short tests of seeded bugs.
+#   race     "make race" uses the race detector, and repeats the write path with 64 processors.
 #
-# JOBS is how many packages are compiled or tested at once. The exit status is 1 if a test fails.
+# JOBS is how many packages are compiled or tested at once, and WITHOUT has folders to leave out. The exit status is 1 if
+# a test fails.
 set -euo pipefail
 
 cd "$(dirname "$0")/.."
@@ -17,37 +20,42 @@ shift 2
 
 # Many tests wait for timers or the disk, so there are more jobs than processors.
 jobs=${JOBS:-$(($(nproc) + 2))}
+without=${WITHOUT:-}
+flags=(-vet=off -timeout 30m)
+
+# Fewer collections save a quarter of the compiler's time. Without the limit, the heap of the simulator
+# in internal/test/sim would then grow until the machine has no memory left.
+export GOGC=${GOGC:-400} GOMEMLIMIT=${GOMEMLIMIT:-2GiB}
 
 case $mode in
-sampled)
-	# Fewer collections save a quarter of the compiler's time. Without the limit, the heap of the simulator
-	# in internal/test/sim would then grow until the machine has no memory left.
-	export GOGC=${GOGC:-400} GOMEMLIMIT=${GOMEMLIMIT:-1GiB}
-	# Some tests run the go command. With the same tags, it finds the packages already compiled.
-	export GOFLAGS="${GOFLAGS:-$("$go" env GOFLAGS)} -tags=$tags"
-	tags+=,sampled
+quick | sampled) ;;
+full) tags+=,allcases ;;
+race)
+	flags+=(-race)
+	jobs=${JOBS:-$(nproc)}
+	GOGC=100 # The detector multiplies the memory of the heap.
+	without+=" ./internal/test/lint ./internal/test/readme" # They only run other programs.
 	;;
-full) ;;
 *)
-	echo "test: want sampled or full, not $mode" >&2
+	echo "test: want quick, sampled, full or race, not $mode" >&2
 	exit 2
 	;;
 esac
 
 module=$("$go" list -m)
-# Most tests of the root package have a folder of their own.
-for pattern; do
-	if [[ $pattern == . || $pattern == ./ || $pattern == "$module" ]]; then
-		set -- "$@" ./internal/test/store
-	fi
+packages=$("$go" list -tags "$tags" -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' "$@" | sed "s,^$module,.,")
+for folder in $without; do
+	packages=$(sed "\,^$folder\$,d" <<<"$packages")
 done
-packages=$("$go" list "$@")
+if [[ $mode == quick ]]; then
+	packages=$(grep -v '^./internal/test/' <<<"$packages")$'\n'./internal/test/sim
+fi
 
 # selected FOLDER...: prints those of the folders whose packages are to be tested.
 selected() {
 	local folder
 	for folder; do
-		if grep -qxF "$module/${folder#./}" <<<"$packages"; then echo "$folder"; fi
+		if grep -qxF "$folder" <<<"$packages"; then echo "$folder"; fi
 	done
 }
 
@@ -63,18 +71,48 @@ start() {
 	started+=($!)
 }
 
-# The slowest packages start first, so that the others use the processors meanwhile.
-mapfile -t slowest < <(selected ./broker ./cmd/oncelog ./internal/store/catalog ./log ./internal/test/store ./internal/test/sim ./bench)
+# run ARGUMENT...: runs go test with the flags of the mode.
 failed=0
-echo "go test -vet=off -tags $tags $*"
-"$go" test -vet=off -tags "$tags" -p "$jobs" "${slowest[@]}" "$@" || failed=1
+run() { "$go" test "${flags[@]}" -tags "$tags" -p "$jobs" "$@" || failed=1; }
+
+# These packages have most of their tests in another folder.
+[[ -z $(selected .) ]] || packages+=$'\n'./internal/test/store
+[[ -z $(selected ./internal/partition/cleaner ./internal/fsck ./internal/tier/points) ]] || packages+=$'\n'./internal/test/upkeep
+if [[ -z $packages ]]; then
+	echo "test: there are no tests in $*"
+	exit 0
+fi
+
+# The slowest packages start first, so that the others use the processors meanwhile.
+mapfile -t folders < <(selected ./broker ./cmd/oncelog ./internal/store/catalog ./log ./internal/test/{store,sim,clustersim} ./bench && echo "$packages")
+echo "Compiling and testing. The first time, the first result takes some minutes."
+
+if [[ $mode == quick ]]; then
+	# Only packages with slow tests get -short, so that "make test-ci" finds the results of the others in Go's cache.
+	short=() whole=()
+	for folder in "${folders[@]}"; do
+		if grep -qE '\.Slow\(t\)|testing\.Short' "$folder"/*_test.go; then short+=("$folder"); else whole+=("$folder"); fi
+	done
+	run -short "${short[@]}"
+	run "${whole[@]}"
+	((failed == 0)) || echo "Some tests have failed."
+	echo 'These were the quick tests. "make test-ci" runs all.'
+	exit "$failed"
+fi
+
+run "${folders[@]}"
+if [[ $mode == race ]]; then
+	[[ $* != ./... ]] || set -- ./internal/partition/wal/journal ./log ./txn
+	run -cpu 64 -parallel 4 "$@"
+	exit "$failed"
+fi
 
 # The remaining runs reuse what has been compiled, and run at the same time.
 if [[ -n $(selected ./internal/store/catalog) ]]; then
-	start test -vet=off -tags "$tags" ./internal/store/catalog -direct
+	start test "${flags[@]}" -tags "$tags" ./internal/store/catalog -direct
 fi
 if [[ -n $(selected ./log) ]]; then
-	start test -vet=off -tags "$tags" ./log -backed -skip TestVerify_FlippedBits
+	start test "${flags[@]}" -tags "$tags" ./log -backed -skip TestVerify_FlippedBits
 fi
 if [[ $mode == full && $* == ./... ]]; then
 	start test -C bench/peers -vet=off -tags few ./...

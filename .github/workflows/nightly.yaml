@@ -38,7 +38,7 @@ jobs:
         timeout-minutes: 135 # Less than the job's limit, so that a run that hangs keeps its files too.
         run: |
           mkdir -p bin/kill
-          make "$TARGET" KILLDIR="$PWD/bin/kill" 2>&1 | tee "bin/$TARGET.log"
+          make "$TARGET" SIMTIME=70m KILLDIR="$PWD/bin/kill" 2>&1 | tee "bin/$TARGET.log"
       # The log has the seeds and histories of the simulators. The suites keep their directories, calls and
       # recordings in bin, and the fuzzer adds a failing input to the testdata folder of its package.
       - name: Collect the logs and histories

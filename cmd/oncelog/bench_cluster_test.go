@@ -2,10 +2,15 @@
 
 package main
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/oncelog/oncelog/internal/test/sample"
+)
 
 // TestBench_Cluster loads three nodes through one of them, which need not be the leader.
 func TestBench_Cluster(t *testing.T) {
+	sample.Slow(t)
 	s := newSite(t)
 	s.write("key.pem", s.want(0, "PRIVATE KEY", "cluster key"))
 	for node := 1; node <= 3; node++ {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/broker/brokertest"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // TestErrors_NameTheirCause covers the ways in which the client library drops the message of a broker.
@@ -92,6 +93,7 @@ func (c *failingConn) Read(b []byte) (int, error) {
 // TestConsume_ShareGroupWithUnreachableBroker checks that one broker without records does not end the command while
 // another one, which has records, cannot be reached.
 func TestConsume_ShareGroupWithUnreachableBroker(t *testing.T) {
+	sample.Slow(t)
 	t.Parallel()
 	var fails atomic.Bool
 	var opened []string

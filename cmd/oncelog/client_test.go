@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/broker/brokertest"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -40,6 +41,7 @@ func mustSucceed(t *testing.T, err error) {
 // TestConsume_RemoteEndsBehindAbortedRecord: the last record below the last stable offset is
 // aborted, and its marker is above that offset.
 func TestConsume_RemoteEndsBehindAbortedRecord(t *testing.T) {
+	sample.Slow(t)
 	b := brokertest.Start(t, "t")
 	begin := func(id string) *oncelog.Txn {
 		p, err := b.Store().NewProducer(t.Context(), oncelog.ProducerOptions{TransactionalID: id, Linger: -1})
@@ -63,6 +65,7 @@ func TestConsume_RemoteEndsBehindAbortedRecord(t *testing.T) {
 // TestConsume_FollowAddedPartition: --follow prints the records of a partition that is added
 // meanwhile.
 func TestConsume_FollowAddedPartition(t *testing.T) {
+	sample.Slow(t)
 	for _, from := range []string{"broker", "directory"} {
 		t.Run(from, func(t *testing.T) {
 			source := t.TempDir()

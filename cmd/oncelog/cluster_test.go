@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // site is a directory with the nodes of a cluster, which are processes. It has a loopback address of
@@ -123,6 +125,7 @@ func (s *site) holdAndEnd(node int) {
 }
 
 func TestCluster_Life(t *testing.T) {
+	sample.Slow(t)
 	s := newSite(t)
 	const flags, wait = threeNodes + " --cluster-key DIR/key.pem", "cluster status --wait --timeout 2m --server HOST:1909"
 	s.write("key.pem", s.want(0, "PRIVATE KEY", "cluster key"))
@@ -182,6 +185,7 @@ func TestCluster_Life(t *testing.T) {
 
 // TestCluster_DetachReportsLoss: the store of a damaged node must not pass for a whole one.
 func TestCluster_DetachReportsLoss(t *testing.T) {
+	sample.Slow(t)
 	for name, pattern := range map[string]string{"oncelog.raft": "after entry .* is lost", "orders-0": "orders-0, were damaged"} {
 		s := newSite(t)
 		s.serve(1, " --cluster 1=HOST:19191")

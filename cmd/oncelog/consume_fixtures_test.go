@@ -127,6 +127,7 @@ var isolations = []string{"read_uncommitted", "read_committed"}
 // TestConsume_SameAsKafka compares the output with what Kafka's own consumer received, from
 // offsets and from times. The directories must not change.
 func TestConsume_SameAsKafka(t *testing.T) {
+	sample.Slow(t)
 	before := fileStates(t, clitest.KafkaDir)
 	var whole, fromOffset, fromTime, uncommitted int
 	for _, data := range clitest.LogDirectories(t) {

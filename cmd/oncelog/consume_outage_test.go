@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/broker/brokertest"
 	"github.com/oncelog/oncelog/internal/test/port"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // outageListener refuses connections from begin to end, as the address of a stopped node does.
@@ -88,6 +89,7 @@ func (w *outageEnder) Write(b []byte) (int, error) {
 }
 
 func TestConsume_GroupOutlastsRefusedConnections(t *testing.T) {
+	sample.Slow(t)
 	t.Parallel()
 	const consume = "consume --topic orders --group billing --from earliest --format %v "
 	for _, at := range []kmsg.Key{kmsg.JoinGroup, kmsg.OffsetFetch, kmsg.OffsetCommit} {

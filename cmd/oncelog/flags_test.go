@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // eachCommand calls visit for a command and all below it, with the words that select each.
@@ -22,8 +23,7 @@ func eachCommand(cmd *cobra.Command, visit func(cmd *cobra.Command, words []stri
 
 // parsed returns the value that a flag has after it was given these values, or the error of the command
 // line. The command itself does not run.
-func parsed(t *testing.T, words []string, flag string, values ...string) (value, problem string) {
-	root := newRootCommand()
+func parsed(t *testing.T, root *cobra.Command, words []string, flag string, values ...string) (value, problem string) {
 	cmd, _, err := root.Find(words)
 	if err != nil {
 		t.Fatal(err)
@@ -50,8 +50,10 @@ var flagValues = map[string][2]string{
 
 // TestFlags_EveryFlag: a repeated flag keeps every value or is refused by name, and numbers are decimal.
 func TestFlags_EveryFlag(t *testing.T) {
+	sample.Slow(t)
 	t.Parallel()
 	flags := 0
+	refusing := newRootCommand() // A refused value changes nothing, so one tree of commands serves them all.
 	eachCommand(newRootCommand(), func(cmd *cobra.Command, words []string) {
 		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 			flags++
@@ -59,23 +61,23 @@ func TestFlags_EveryFlag(t *testing.T) {
 			values, isText := flagValues[f.Value.Type()]
 			if !isText {
 				values = [2]string{"11", "22"}
-				if got, problem := parsed(t, words, f.Name, "010"); strings.Trim(got, "[]") != "10" {
+				if got, problem := parsed(t, newRootCommand(), words, f.Name, "010"); strings.Trim(got, "[]") != "10" {
 					t.Errorf("%s 010 is %q: %s", name, got, problem)
 				}
 				for _, other := range []string{"0x10", "0x1p4", "0b11", "0o17", "1_0", "NaN", "Inf"} {
-					if got, problem := parsed(t, words, f.Name, other); problem == "" {
+					if got, problem := parsed(t, refusing, words, f.Name, other); problem == "" {
 						t.Errorf("%s %s is accepted as %s", name, other, got)
 					}
 				}
 			}
-			got, problem := parsed(t, words, f.Name, values[0], values[1])
+			got, problem := parsed(t, newRootCommand(), words, f.Name, values[0], values[1])
 			kept := strings.Contains(got, values[0]) && strings.Contains(got, values[1])
 			refused := strings.Contains(problem, "--"+f.Name) && strings.Contains(problem, "takes one value")
 			promised := strings.Contains(f.Usage, "be repeated") || strings.Contains(f.Usage, "flag again")
 			if !kept && (!refused || promised) {
 				t.Errorf("%s, given twice, is %q: %s", name, got, problem)
 			}
-			if _, problem := parsed(t, words, f.Name, values[0], values[0]); problem != "" {
+			if _, problem := parsed(t, newRootCommand(), words, f.Name, values[0], values[0]); problem != "" {
 				t.Errorf("%s with the same value twice: %s", name, problem)
 			}
 		})

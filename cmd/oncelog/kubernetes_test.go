@@ -17,6 +17,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // statefulSet runs the pods of the manifest as processes, by the rules of Kubernetes. Each pod has its own
@@ -237,6 +239,7 @@ func (s *statefulSet) commit(pod int, value string) {
 
 // TestKubernetes_Life founds a cluster behind the probes of the manifest, updates it, and recreates all pods.
 func TestKubernetes_Life(t *testing.T) {
+	sample.Slow(t)
 	t.Parallel()
 	s := newStatefulSet(t)
 	s.start(0) // the other pods are scheduled later

@@ -16,6 +16,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // shop runs commands against a directory or a broker with these topics:
@@ -128,6 +129,7 @@ func (s shop) save(content string) (path string) {
 }
 
 func TestConsume_Selection(t *testing.T) {
+	sample.Slow(t)
 	inShops(t, func(s shop) {
 		const committed = " --isolation read_committed"
 		for flags, want := range map[string]string{ // The values are sorted.
@@ -172,6 +174,7 @@ func TestConsume_Selection(t *testing.T) {
 }
 
 func TestGroupReset_Targets(t *testing.T) {
+	sample.Slow(t)
 	inShops(t, func(s shop) {
 		s.want(0, "acting on", "group reset WHERE g --topic orders --to -1h")
 		s.offsets("g", "7 7")
@@ -195,6 +198,7 @@ func TestGroupReset_Targets(t *testing.T) {
 }
 
 func TestGroupReset_OwnOutput(t *testing.T) {
+	sample.Slow(t)
 	t.Parallel()
 	s := newShop(t).served()
 	s.want(0, "", "group reset WHERE g --to-file", s.save("orders,0,7\norders,1,10\n"))
@@ -224,6 +228,7 @@ func TestGroupReset_OwnOutput(t *testing.T) {
 }
 
 func TestTopicTrim(t *testing.T) {
+	sample.Slow(t)
 	t.Parallel()
 	s := newShop(t).served()
 	starts := func(want string) {
@@ -251,6 +256,7 @@ func TestTopicTrim(t *testing.T) {
 }
 
 func TestTopic_SeveralAndSizes(t *testing.T) {
+	sample.Slow(t)
 	t.Parallel()
 	dir := newShop(t)
 	var sizes [2]int64

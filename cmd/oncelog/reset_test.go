@@ -7,11 +7,13 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // TestGroupReset_ManyOffsets: offsets that do not fit into one batch are reset and deleted, also if the
 // broker's batches are smaller than usual.
 func TestGroupReset_ManyOffsets(t *testing.T) {
+	sample.Slow(t)
 	t.Parallel()
 	const partitions = 120
 	group := strings.Repeat("g", 10_000) // each record has the name
@@ -45,6 +47,7 @@ func TestGroupReset_ManyOffsets(t *testing.T) {
 // TestGroupReset_ManyOffsetsInDirectory: a reset of more than 1 MiB of offsets in a directory is stored, and
 // can be undone.
 func TestGroupReset_ManyOffsetsInDirectory(t *testing.T) {
+	sample.Slow(t)
 	t.Parallel()
 	const partitions = 40
 	s, group := shop{t, t.TempDir()}, strings.Repeat("g", 30_000) // each record has the name

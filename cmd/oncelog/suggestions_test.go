@@ -17,6 +17,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // suggestion is a command line that a message, a help text or a page shows.
@@ -205,6 +207,7 @@ func checkRequired(cmd *cobra.Command) (err error) {
 // TestSuggestions_WorkAsPrinted checks every command line in the messages, the help, the status page, the alerts
 // and the manual against the commands: their names, their flags and the number of their arguments.
 func TestSuggestions_WorkAsPrinted(t *testing.T) {
+	sample.Slow(t)
 	t.Setenv("ONCELOG_SERVER", "localhost:9092") // The manual saves a profile, and then omits --server.
 	var all []suggestion
 	eachCommand(newRootCommand(), func(cmd *cobra.Command, _ []string) {

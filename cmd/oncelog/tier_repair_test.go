@@ -11,10 +11,12 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/log/bucket"
 )
 
 func TestRepair_Tier(t *testing.T) {
+	sample.Slow(t)
 	dir, objects, ctx, tp := t.TempDir(), t.TempDir(), t.Context(), oncelog.TopicPartition{Topic: "history"}
 	b, err := bucket.NewDir(nil, objects)
 	noError(t, err)
@@ -52,6 +54,7 @@ func TestRepair_Tier(t *testing.T) {
 
 // A rebuilt manifest does not show that a topic is tiered, neither in the directory nor in later restore points.
 func TestVerify_TierAfterALostManifest(t *testing.T) {
+	sample.Slow(t)
 	dir, objects, ctx, tp := t.TempDir(), t.TempDir(), t.Context(), oncelog.TopicPartition{Topic: "history"}
 	b, err := bucket.NewDir(nil, objects)
 	noError(t, err)

@@ -7,11 +7,13 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // TestDump_IndexesSameAsKafka compares the entries of the three indexes with those that Kafka
 // prints.
 func TestDump_IndexesSameAsKafka(t *testing.T) {
+	sample.Slow(t)
 	for _, c := range []struct {
 		suffix, kind string
 		names        map[string]string
@@ -50,6 +52,7 @@ func TestDump_IndexesSameAsKafka(t *testing.T) {
 // TestDump_SnapshotsSameAsKafka compares the producers in snapshots with those that Kafka
 // prints.
 func TestDump_SnapshotsSameAsKafka(t *testing.T) {
+	sample.Slow(t)
 	names := map[string]string{
 		"producerId": "producer_id", "producerEpoch": "epoch", "coordinatorEpoch": "coordinator_epoch",
 		"currentTxnFirstOffset": "txn_start", "lastTimestamp": "last_timestamp", "firstSequence": "first_sequence",

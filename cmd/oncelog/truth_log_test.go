@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // batchNames maps Kafka's names of the header fields of a batch to ours.
@@ -50,6 +51,7 @@ func dumpedLines(text string) (lines []string) {
 
 // TestDump_LogsSameAsKafka compares every batch header and every record with what Kafka prints.
 func TestDump_LogsSameAsKafka(t *testing.T) {
+	sample.Slow(t)
 	batches, records := 0, 0
 	for _, file := range truthFiles(t, ".log") {
 		ours := dumpJSON(t, "--records", file.data)

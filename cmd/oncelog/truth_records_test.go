@@ -13,11 +13,13 @@ import (
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 	"github.com/oncelog/oncelog/internal/test/kafkadir"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // TestDump_RecordsSameAsKafka compares the dump of a partition with what the Java consumer
 // received: keys, values, headers, times, and whether a read_committed consumer received it.
 func TestDump_RecordsSameAsKafka(t *testing.T) {
+	sample.Slow(t)
 	compared, uncommitted := 0, 0
 	err := kafkadir.WalkDir(clitest.KafkaDir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.Name() != "records.jsonl" {

@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/test/kafkadir"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // stateTruths returns the scenarios with expected results for transactions or groups:
@@ -83,6 +84,7 @@ func openIn(t testing.TB, scenario string) map[string]map[string]int64 {
 // TestTxn_SameAsKafka compares list and describe with the results of Kafka's ListTransactions,
 // DescribeTransactions and DescribeProducers.
 func TestTxn_SameAsKafka(t *testing.T) {
+	sample.Slow(t)
 	ids, participants := 0, 0
 	for _, scenario := range stateTruths(t, "transactions.jsonl") {
 		want := truthObjects(t, scenario, "transactions.jsonl")
@@ -178,6 +180,7 @@ func sameParticipants(t *testing.T, scenario string, kafka clitest.Object, ours 
 // TestHanging_SameAsKafka looks for transactions that are ongoing in partitions and that
 // Kafka's coordinator did not list.
 func TestHanging_SameAsKafka(t *testing.T) {
+	sample.Slow(t)
 	count := 0
 	for _, scenario := range stateTruths(t, "transactions.jsonl") {
 		var want, got []string
@@ -219,6 +222,7 @@ func TestHanging_SameAsKafka(t *testing.T) {
 // OffsetFetch. The lag must be the number of records that Kafka's consumer received after the
 // offset.
 func TestGroup_SameAsKafka(t *testing.T) {
+	sample.Slow(t)
 	groups, offsets, pending, lags := 0, 0, 0, 0
 	for _, scenario := range stateTruths(t, "groups.jsonl") {
 		kinds, code := lookOnly(t, scenario, "group", "list")

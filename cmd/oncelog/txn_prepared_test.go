@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // preparedShop returns a directory in which the ids "kept" and "lost" were prepared an hour ago, each with a record
@@ -31,6 +32,7 @@ func preparedShop(t *testing.T) (s shop, kept, lost string) {
 }
 
 func TestTxn_Prepared(t *testing.T) {
+	sample.Slow(t)
 	t.Parallel()
 	for _, where := range []string{"directory", "broker"} {
 		t.Run(where, func(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // openStore returns a store in use, with an ongoing transaction in two partitions that also has
@@ -58,6 +59,7 @@ func openStore(t *testing.T) (dir string, s *oncelog.Store, tx *oncelog.Txn) {
 // TestTxn_DirectoryInUse checks that a directory in use is read and does not change, and that
 // commands that write are refused.
 func TestTxn_DirectoryInUse(t *testing.T) {
+	sample.Slow(t)
 	dir, s, tx := openStore(t)
 	if err := s.Sync(t.Context()); err != nil {
 		t.Fatal(err)
@@ -116,6 +118,7 @@ func TestTxn_DirectoryInUse(t *testing.T) {
 // TestTxn_CrashedDirectory: after kill -9 with a journal, ongoing transactions are shown as
 // they were, and abort recovers the directory and ends them.
 func TestTxn_CrashedDirectory(t *testing.T) {
+	sample.Slow(t)
 	dir, s, _ := openStore(t)
 	if err := s.Sync(t.Context()); err != nil {
 		t.Fatal(err)

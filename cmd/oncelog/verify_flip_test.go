@@ -73,6 +73,7 @@ func inEntries(entrySize, from, to int) func(content []byte) []int {
 // TestVerify_FlippedBits checks that every flipped bit of a partition that was closed cleanly
 // causes exit code 1 and a finding about the file.
 func TestVerify_FlippedBits(t *testing.T) {
+	sample.Slow(t)
 	dir := clitest.Copied(t, "epochs/data")
 	orders := clitest.Copied(t, "txn/data")
 	for _, f := range []flips{

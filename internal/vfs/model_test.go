@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"testing"
+
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // modelFile is a simple model of a file, with complete contents and no sharing.
@@ -205,6 +207,7 @@ func runHistory(t *testing.T, fsys FS, dir string, seed uint64, steps int) {
 // TestHistories runs random operations on all file systems. Each must behave like a
 // simple model, and a crash must leave a content that the model allows.
 func TestHistories(t *testing.T) {
+	sample.Slow(t)
 	eachFS(t, func(t *testing.T, fsys FS, dir string) {
 		histories := 10
 		_, mem := fsys.(*Mem)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -341,6 +342,7 @@ func TestGuide_DeletionSurvivesFailover(t *testing.T) {
 
 // After any sequence of failures, both replicas get the records of the last leader, which has all that were committed.
 func TestGuide_RandomFailovers(t *testing.T) {
+	sample.Slow(t)
 	for seed := range uint64(200) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			p, random := newPair(t), rand.New(rand.NewPCG(seed, 0))

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // crowd is a group of many members. Unlike a bed it takes constant time for a step.
@@ -132,6 +134,7 @@ func processorTime(t *testing.T, do func()) time.Duration {
 // TestGroup_LinearTime: twenty times the members take about twenty times the processor time, not
 // four hundred times.
 func TestGroup_LinearTime(t *testing.T) {
+	sample.Slow(t)
 	for name, life := range lives {
 		small := processorTime(t, func() { life(newCrowd(t, 250)) })
 		large := processorTime(t, func() { life(newCrowd(t, 5000)) })

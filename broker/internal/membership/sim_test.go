@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // The simulation runs random histories of one group: members of both protocols, static ones,
@@ -326,6 +328,7 @@ func report(t *testing.T, err error) {
 }
 
 func TestGroup_Histories(t *testing.T) {
+	sample.Slow(t)
 	if *seedFlag != 0 {
 		if err := run(*seedFlag, true); err != nil {
 			report(t, err)

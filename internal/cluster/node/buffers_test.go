@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/cluster/transport"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 func TestOpen_BufferBytesRange(t *testing.T) {
@@ -28,6 +29,7 @@ func TestOpen_BufferBytesRange(t *testing.T) {
 // TestNode_EntriesAboveBuffers checks that batches which exceed every buffer reach all nodes, also if the nodes
 // have buffers of different sizes.
 func TestNode_EntriesAboveBuffers(t *testing.T) {
+	sample.Slow(t)
 	const writers, valueBytes = 3, BufferBytesMin/4 + 1
 	ctx, nodes := t.Context(), startWith(t, 3, func(o *Options) string {
 		o.Store.FS, o.LogFileBytes = oncelog.NewMemFS(), 1<<20
@@ -90,6 +92,7 @@ func (c *countingTransport) Send(address string, which protocol.Channel, m proto
 
 // TestLoop_BurstOfHeartbeatAnswers checks that the leader does not hold the entries for all answers of one turn at once.
 func TestLoop_BurstOfHeartbeatAnswers(t *testing.T) {
+	sample.Slow(t)
 	const answers, valueBytes = 40, 900_000
 	ctx, nodes := t.Context(), startWith(t, 3, func(o *Options) string {
 		o.Store.FS, o.LogFileBytes, o.BufferBytes = oncelog.NewMemFS(), 4<<20, BufferBytesMin

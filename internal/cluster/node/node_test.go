@@ -21,6 +21,7 @@ import (
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
 	"github.com/oncelog/oncelog/internal/cluster/transport"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -125,6 +126,7 @@ func (d *breakingDialer) Dial(ctx context.Context, address string) (protocol.Str
 }
 
 func TestNode_WritesWhileLeadMovesAndBackup(t *testing.T) {
+	sample.Slow(t)
 	ctx, nodes := t.Context(), start(t, 3)
 	atLeader(t, nodes, func(s *oncelog.Store) error {
 		if err := s.CreateTopic(ctx, "t", oncelog.TopicConfig{}); !errors.Is(err, oncelog.ErrTopicExists) {

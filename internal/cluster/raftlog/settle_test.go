@@ -11,6 +11,7 @@ import (
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -138,6 +139,7 @@ func needsSpace(op faultfs.Op) bool {
 
 // The disk is full at each operation, one per run: for that one only, or until all changes of the file have been tried.
 func TestLog_FullDiskAtEachOperation(t *testing.T) {
+	sample.Slow(t)
 	for _, effect := range []faultfs.Effect{faultfs.Fail, faultfs.Short, faultfs.Lose} {
 		for _, lasts := range []bool{false, true} {
 			for n, met := 0, true; met; n++ {

@@ -9,6 +9,7 @@ import (
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -88,6 +89,7 @@ func TestWriter_Direct(t *testing.T) {
 
 // Direct writes fail, tear and lose power as the others do.
 func TestWriter_DirectModel(t *testing.T) {
+	sample.Slow(t)
 	direct := &directFS{t: t}
 	compareWithModel(t, func(fsys vfs.FS) vfs.FS {
 		direct.FS = fsys

@@ -18,6 +18,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
@@ -61,6 +62,7 @@ func TestCopy_OnlyWhatIsMissing(t *testing.T) {
 // The target crashes at each operation of a copy that drops, creates, grows, continues and replaces.
 // Then it goes on with a second copy or, if it can, with the entries.
 func TestCopy_EveryCrash(t *testing.T) {
+	sample.Slow(t)
 	run(t, 2, func(c *cluster) {
 		s, _ := c.leadWithTopic()
 		check(s.CreateTopic(ctx, "u", oncelog.TopicConfig{}))

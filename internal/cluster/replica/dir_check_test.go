@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // closedStore returns a node whose directory is a plain store with several segments, after a last step.
@@ -47,6 +48,7 @@ func (n *node) foundAndCopy() error {
 // A bit is flipped in each file of a partition. The check must refuse exactly the stores that no node could copy, and
 // the repair that it advises must help.
 func TestCheckFounder_FlippedBit(t *testing.T) {
+	sample.Slow(t)
 	for name, shape := range map[string]struct {
 		cleanup oncelog.Cleanup
 		last    func(*cluster, *oncelog.Store)

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -39,6 +40,7 @@ func (c *cluster) plainStore() (*node, *oncelog.Store) {
 }
 
 func TestFound_EveryCrash(t *testing.T) {
+	sample.Slow(t)
 	run(t, 0, func(c *cluster) {
 		n, s := c.plainStore()
 		before, content := n.mem.KillClone(), files(n.mem, dirName)

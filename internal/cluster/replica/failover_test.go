@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
@@ -342,6 +343,7 @@ func (c *cluster) everyEntry(s *oncelog.Store) {
 
 // A follower crashes, or gets an error, at each operation of applying, checkpointing and closing.
 func TestFollower_EveryOperation(t *testing.T) {
+	sample.Slow(t)
 	run(t, 1, func(c *cluster) {
 		s, _ := c.leadWithTopic()
 		c.everyEntry(s)

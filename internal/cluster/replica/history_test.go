@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -46,6 +47,7 @@ const (
 )
 
 func TestHistories(t *testing.T) {
+	sample.Slow(t)
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		if err := attempt(func() { runHistory(seed) }); err != nil {
 			t.Fatalf("-seed %d: %v", seed, err)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
@@ -126,6 +127,7 @@ func (n *node) harm(r *rand.Rand, all []place, removes bool, spare func(offsets 
 // All three nodes have damage in one partition, found while they run or when they open. Each batch is
 // intact on one of them.
 func TestHeal_EveryNodeDamaged(t *testing.T) {
+	sample.Slow(t)
 	run(t, 1, func(c *cluster) {
 		s, nodes := c.followersWithTransactions(3)
 		var sound []*vfs.Mem
@@ -178,6 +180,7 @@ func TestHeal_EveryNodeDamaged(t *testing.T) {
 
 // A repair transfers the damaged part, and a crash at any step of it leaves what can be repaired.
 func TestHeal_EveryCrashOfAPatch(t *testing.T) {
+	sample.Slow(t)
 	run(t, 1, func(c *cluster) {
 		s, nodes := c.followersWithTransactions(2)
 		n, source, all := nodes[0], nodes[1], nodes[0].places()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -74,6 +75,7 @@ func (c *cluster) spreadNodes(last func(*shop)) (files *vfs.Mem, states []map[st
 // The disk is full for a while when a copy from the leader begins. The leader is lost during that copy. The node is
 // restarted, and tries to copy from a follower that lags.
 func TestSurvivor_FullDiskWhenCopyBegins(t *testing.T) {
+	sample.Slow(t)
 	run(t, 3, func(c *cluster) {
 		files, states := c.spreadNodes(func(h *shop) { h.sell(2) })
 		leader, n, lagging := c.nodes[0], c.nodes[1], c.nodes[2]

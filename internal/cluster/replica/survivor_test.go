@@ -16,6 +16,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -153,6 +154,7 @@ func withoutStarts(all map[string]string) map[string]string {
 
 // The last node crashes at each operation of a copy. It then has its own state or that of the source.
 func TestSurvivor_EveryCrashOfCopy(t *testing.T) {
+	sample.Slow(t)
 	run(t, 2, func(c *cluster) {
 		h := c.openShop()
 		n := c.nodes[1].catchUp()
@@ -245,6 +247,7 @@ func (n *node) hasReplaced() bool {
 }
 
 func TestSurvivor_EveryCrashOfDetach(t *testing.T) {
+	sample.Slow(t)
 	run(t, 2, func(c *cluster) {
 		n, before := c.interruptedCopy()
 		want(n.hasReplaced(), "the copy has replaced no partition")

@@ -22,6 +22,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/bufpool"
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // end is a transport with a receiver that records what arrives.
@@ -263,6 +264,7 @@ func TestGreet_OtherCluster(t *testing.T) {
 }
 
 func TestGreet_NoAnswer(t *testing.T) {
+	sample.Slow(t)
 	a, silent := start(t, Options{}), must(net.Listen("tcp", "127.0.0.1:0"))
 	defer silent.Close()
 	go func() { // ends with the connection

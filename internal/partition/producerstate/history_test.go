@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 var historySeed = flag.Uint64("history.seed", 0, "seed of one random history to repeat; 0: fixed ones and a new one")
@@ -239,6 +240,7 @@ func (h *history) piece() error {
 // TestHistoriesEqualModel compares the table with the model for random requests, with
 // expiration, limits, restarts and concurrent snapshots.
 func TestHistoriesEqualModel(t *testing.T) {
+	sample.Slow(t)
 	seeds := []uint64{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, rand.Uint64()}
 	if *historySeed != 0 {
 		seeds = []uint64{*historySeed}

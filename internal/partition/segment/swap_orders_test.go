@@ -9,6 +9,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -107,6 +108,7 @@ func (o *orders) cleaned(env *segment.Environment, base int64, aborted bool, off
 
 // TestSwap_EveryOrder: whatever a file system keeps, the log has all old files or all new ones.
 func TestSwap_EveryOrder(t *testing.T) {
+	sample.Slow(t)
 	for _, name := range []string{"merged", "without aborted", "split"} {
 		t.Run(name, func(t *testing.T) {
 			o, mem := &orders{t: t, logs: map[string]string{}, losses: map[string]bool{}}, vfs.NewMem()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/store/kraft"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -129,6 +130,7 @@ func TestSnapshot_RepeatedInAVolume(t *testing.T) {
 // After a failure the volume is as it was. After a kill or a power loss it is whole, or empty, or
 // refused, and the next snapshot fills it.
 func TestSnapshot_InterruptedInAVolume(t *testing.T) {
+	sample.Slow(t)
 	refused := 0
 	for n, fired := 0, true; fired; n += 1 + n/8 {
 		mem := newMem(t)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
@@ -178,6 +179,7 @@ func mustSurvive(t *testing.T, mem *vfs.Mem, n int64, when string) {
 // Before every operation of whatever syncs behind, a power loss leaves what is called durable, and
 // a second kill leaves everything.
 func TestBehind_Crashes(t *testing.T) {
+	sample.Slow(t)
 	ways := map[string]func(*Catalog, *log.Log) error{
 		"background": func(s *Catalog, _ *log.Log) error { s.Work(); return nil },
 		"sync":       func(s *Catalog, _ *log.Log) error { return s.Sync(t.Context()) },

@@ -230,6 +230,7 @@ func (l *life) check(t *testing.T, what string, fsys vfs.FS, failed string, powe
 // The program is killed at every file operation; then the power fails, and any part of what
 // was not synced survives. Nothing acknowledged is lost, and nothing deleted comes back.
 func TestKill_EveryOperation(t *testing.T) {
+	sample.Slow(t)
 	// The number of operations varies, because workers may run late and find less to do. They are
 	// counted from the start of each step, so that this cannot skip a short step.
 	const spare = 20
@@ -279,6 +280,7 @@ func (l *life) checkRemains(t *testing.T, what, failed string, seed uint64) {
 // One operation fails. The program continues, or gives up the step. What was acknowledged is
 // there when the directory is opened again.
 func TestFailure_EveryOperation(t *testing.T) {
+	sample.Slow(t)
 	for n := 0; ; n++ {
 		mem := newMem(t)
 		fsys := faultfs.New(mem, faultfs.FailNth(n, nil))
@@ -299,6 +301,7 @@ func TestFailure_EveryOperation(t *testing.T) {
 
 // The program is killed during recovery, several times: the last recovery restores everything.
 func TestKill_DuringRecovery(t *testing.T) {
+	sample.Slow(t)
 	mem := newMem(t)
 	filled(t, mem)
 	c := mustOpen(t, on(mem))

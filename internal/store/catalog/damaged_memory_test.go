@@ -126,6 +126,7 @@ func (b crashedStore) judge(t *testing.T, mem *vfs.Mem, what string) (outcome st
 // TestOpen_BitFlipInJournalOrMappedFile changes bytes all over journal and mapped file: all
 // bytes at the start and end of each block, and some between them.
 func TestOpen_BitFlipInJournalOrMappedFile(t *testing.T) {
+	sample.Slow(t)
 	b := newCrashedStore(t)
 	if got := b.judge(t, b.mem.KillClone(), "untouched"); got != "whole" {
 		t.Fatalf("untouched: %s", got)
@@ -178,6 +179,7 @@ func flipAt(t *testing.T, mem *vfs.Mem, name string, pos int64) {
 // TestOpen_WrongSizeOfJournalOrMappedFile truncates journal and mapped file to many sizes, and
 // extends them.
 func TestOpen_WrongSizeOfJournalOrMappedFile(t *testing.T) {
+	sample.Slow(t)
 	b := newCrashedStore(t)
 	for _, name := range []string{wal.JournalFile, wal.BufferFile} {
 		path := filepath.Join(dataDir, name)

@@ -17,6 +17,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
@@ -147,6 +148,7 @@ func TestOpen_DirectoryInUse(t *testing.T) {
 // Each operation of reading fails once: Open fails, and the directory is byte for byte as
 // before.
 func TestOpen_FailureChangesNothing(t *testing.T) {
+	sample.Slow(t)
 	for _, state := range []string{"clean", "killed", "empty", "missing"} {
 		t.Run(state, func(t *testing.T) {
 			mem := newMem(t)

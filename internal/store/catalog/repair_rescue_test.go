@@ -9,6 +9,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/partition/wal/journal"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -16,6 +17,7 @@ import (
 // refused partitions lack. Each change is reported and costs at most the records in one block
 // of the file: one batch, unless the byte is in the positions of batches.
 func TestRepair_RescueFile(t *testing.T) {
+	sample.Slow(t)
 	if *direct {
 		t.Skip("there is no journal")
 	}

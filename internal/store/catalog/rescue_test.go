@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
@@ -70,6 +71,7 @@ func refusedIn(t *testing.T, mem *vfs.Mem, want map[topic.Partition]int) (refuse
 // TestOpen_DamagedRescueFile damages the rescue file all over. Only the partition whose
 // records are hit is refused, also at the next opening, until it is repaired.
 func TestOpen_DamagedRescueFile(t *testing.T) {
+	sample.Slow(t)
 	if *direct {
 		t.Skip("there is no journal")
 	}

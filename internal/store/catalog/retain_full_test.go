@@ -4,11 +4,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // Preparing a partition for its removal takes some space, above all after a crash. On a full device, a pass
 // must free some before it has spent all that the reserve has released.
 func TestFullDevice_RetentionOfManyPartitions(t *testing.T) {
+	sample.Slow(t)
 	const partitions = 200
 	for name, config := range map[string]TopicConfig{"by age": {RetentionAge: time.Millisecond}, "by size": {RetentionBytes: 1}} {
 		t.Run(name, func(t *testing.T) {

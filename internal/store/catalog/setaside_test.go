@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
@@ -106,6 +107,7 @@ func TestAcceptForeign(t *testing.T) {
 // TestAcceptForeign_FailedOperation lets each operation fail once. The next opening sets the
 // remaining files aside too, and nothing is lost.
 func TestAcceptForeign_FailedOperation(t *testing.T) {
+	sample.Slow(t)
 	origin := writtenOver(t)
 	for n := 0; ; n++ {
 		mem := origin.KillClone()

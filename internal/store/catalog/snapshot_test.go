@@ -16,6 +16,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
@@ -140,6 +141,7 @@ func TestSnapshot_Shares(t *testing.T) {
 // If any operation on the copy fails, Snapshot returns an error and leaves nothing, or makes a
 // complete copy. The store continues to work.
 func TestSnapshot_OperationFails(t *testing.T) {
+	sample.Slow(t)
 	mem := newMem(t)
 	fsys := faultfs.New(mem, faultfs.Plan{})
 	c := busyStore(t, fsys)
@@ -180,6 +182,7 @@ func TestSnapshot_OperationFails(t *testing.T) {
 // If the process is killed or the power fails at any operation, there is no incomplete copy
 // under the requested name. The error of the next snapshot says what was left.
 func TestSnapshot_Killed(t *testing.T) {
+	sample.Slow(t)
 	whole, partial := 0, 0
 	for n := 0; ; n += 7 {
 		mem := newMem(t)
@@ -333,6 +336,7 @@ func TestSnapshot_Refused(t *testing.T) {
 
 // A copy has records that are deleted while it is made, but not a topic that is.
 func TestSnapshot_DeletedMeanwhile(t *testing.T) {
+	sample.Slow(t)
 	for n := range 60 {
 		mem := newMem(t)
 		fsys := faultfs.New(mem, faultfs.Plan{})

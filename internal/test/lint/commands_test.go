@@ -92,9 +92,13 @@ func checkCommandLine(line string) error {
 
 // checkMake requires that the Makefile has each target, and uses each variable.
 func checkMake(args []string) error {
-	makefile, err := os.ReadFile(filepath.Join(root, "Makefile"))
-	if err != nil {
-		return err
+	var makefile []byte
+	for _, name := range []string{"Makefile", "scripts/suites.mk", "scripts/bench.mk"} {
+		text, err := os.ReadFile(filepath.Join(root, name))
+		if err != nil {
+			return err
+		}
+		makefile = append(makefile, text...)
 	}
 	for _, arg := range args {
 		want := "\n" + arg + ":"

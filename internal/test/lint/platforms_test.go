@@ -1,5 +1,3 @@
-//go:build !sampled
-
 package lint
 
 import (
@@ -20,7 +18,6 @@ import (
 
 // TestPlatforms checks the types of the module as it is built without tags for other machines. It needs no
 // compiler, and skips the function bodies of dependencies, so it takes seconds instead of minutes.
-// "make lint" runs it, so "make test" leaves it out.
 func TestPlatforms(t *testing.T) {
 	portable := []string{".", "./broker/brokertest", "./cluster", "./cmd/oncelog"}
 	for platform, patterns := range map[string][]string{
@@ -71,7 +68,7 @@ func (f importFunc) Import(path string) (*types.Package, error) { return f(path)
 func checkTypes(t *testing.T, dir, platform string, patterns ...string) (complaints []string) {
 	t.Helper()
 	system, arch, _ := strings.Cut(platform, "/")
-	args := append([]string{"list", "-tags=", "-deps", "-json=ImportPath,Dir,GoFiles,ImportMap"}, patterns...)
+	args := append([]string{"list", "-tags=", "-tags=", "-deps", "-json=ImportPath,Dir,GoFiles,ImportMap"}, patterns...)
 	cmd := exec.CommandContext(t.Context(), "go", args...)
 	cmd.Dir, cmd.Stderr = dir, os.Stderr
 	cmd.Env = append(os.Environ(), "GOOS="+system, "GOARCH="+arch, "CGO_ENABLED=0")

@@ -1,4 +1,4 @@
-//go:build !sampled && !race
+//go:build allcases && !race
 
 package sample
 

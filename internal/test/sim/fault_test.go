@@ -40,6 +40,7 @@ var faults = []fault{
 // the file system failing, for n = 0, 1, 2 … until the script completes without a failure.
 // After each run everything guaranteed must be there, also after a power loss.
 func TestEveryOperationFails(t *testing.T) {
+	sample.Slow(t)
 	for _, f := range faults {
 		for life := range script {
 			for _, system := range []string{"store", "bare", "alone"} {

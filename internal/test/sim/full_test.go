@@ -52,6 +52,7 @@ var fullStops = []fullStop{
 // A store with many partitions and a small reserve fills its disk with transactions. It then stops and starts twice,
 // serves what it has acknowledged, and deletes a topic. The store runs its goroutines, so a seed fixes only the choices.
 func TestFullDisk(t *testing.T) {
+	sample.Slow(t)
 	for seed := range *fullSeeds {
 		first := fullStops[seed%len(fullStops)]
 		level := []oncelog.Durability{oncelog.DurabilityFsync, oncelog.DurabilityOS}[seed/len(fullStops)%2]

@@ -20,5 +20,8 @@ func TestHistories(t *testing.T) {
 	if raceDetector {
 		fixed, random = 50, 100
 	}
+	if testing.Short() {
+		fixed, random = 30, 10
+	}
 	runner.Test(t, fixed, random)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -61,6 +62,7 @@ func storedBytes(t *testing.T, p *oncelog.Partition) (all []byte) {
 
 // Partition 0 gets each batch by Append, 1 by AppendDraft, and 2 in lists by AppendAll.
 func TestAppend_SameByDraftAndInLists(t *testing.T) {
+	sample.Slow(t)
 	for i, c := range []oncelog.TopicConfig{
 		{Durability: oncelog.DurabilityOS},
 		{Durability: oncelog.DurabilityFsync},

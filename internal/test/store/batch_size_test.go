@@ -10,12 +10,14 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/partition/wal/buffer"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // TestAppend_BoundarySizes appends batches on both sides of the sizes at which they take another path with the default
 // options, up to the largest that is allowed. Random workloads hardly ever draw these sizes.
 func TestAppend_BoundarySizes(t *testing.T) {
+	sample.Slow(t)
 	for _, level := range []oncelog.Durability{oncelog.DurabilityFsync, oncelog.DurabilityOS} {
 		t.Run(level.String(), func(t *testing.T) {
 			disk := oncelog.NewMemFS()

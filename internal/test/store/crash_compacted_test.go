@@ -6,6 +6,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -13,6 +14,7 @@ import (
 // gets new segments. A log of such a topic may have gaps, but only those that compaction made:
 // what a crash leaves is the beginning of what was appended, and appends continue there.
 func TestCrash_CompactedTopicHasNoGap(t *testing.T) {
+	sample.Slow(t)
 	for name, o := range map[string]oncelog.Options{
 		"journal": {}, "direct": {Direct: true}, "os": {Durability: oncelog.DurabilityOS, TailBytes: 256 << 10},
 	} {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -45,6 +46,7 @@ func shownIn(t *testing.T, mem *vfs.Mem, o oncelog.Options) (all []string) {
 // opens it read-only and then for writing. Both must show the same transactions, each
 // completely.
 func TestReadOnly_CrashedStore(t *testing.T) {
+	sample.Slow(t)
 	for name, o := range map[string]oncelog.Options{"journal": {}, "direct": {Direct: true}} {
 		for _, power := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, " power lost ", power), func(t *testing.T) {

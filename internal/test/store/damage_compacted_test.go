@@ -7,12 +7,14 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // TestDamage_CompactedLosesSegment removes each segment, with all its files, of logs that Kafka
 // compacted. Readers and a repair must detect it, unless all its records may have been
 // compacted.
 func TestDamage_CompactedLosesSegment(t *testing.T) {
+	sample.Slow(t)
 	unknowable := map[string][]int64{ // without the last batch of a producer, below the compacted offset
 		"4.1.2/compact/kv-0":                {428, 454, 482},
 		"4.1.2/compact/kv-codec-0":          {217},

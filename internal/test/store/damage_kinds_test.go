@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -21,6 +22,7 @@ var segmentFiles = []string{".log", ".index", ".timeindex", ".txnindex", ".snaps
 // and an error for the rest. After the repair every partition must open, and the offsets must
 // continue.
 func TestDamage_Kinds(t *testing.T) {
+	sample.Slow(t)
 	remove := func(extensions ...string) func(testing.TB, *vfs.Mem, string) {
 		return func(t testing.TB, mem *vfs.Mem, segment string) {
 			for _, extension := range extensions {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -185,6 +186,7 @@ func TestDamage_CostsOneBatch(t *testing.T) {
 // TestDamage_BaseOffset flips each bit that the checksum does not cover in a batch of a sealed
 // segment, and of the last one. Only that batch may be lost, and readers must get an error.
 func TestDamage_BaseOffset(t *testing.T) {
+	sample.Slow(t)
 	origin := closed(t, numbered(t, 50))
 	for _, base := range []int64{20, 40} {
 		for _, n := range []int{0, 5, 9} {

@@ -20,6 +20,7 @@ import (
 // TestOpen_MorePartitionsThanDescriptors runs a store with more partitions than files that its
 // process may open: it is filled, killed, recovered and closed.
 func TestOpen_MorePartitionsThanDescriptors(t *testing.T) {
+	sample.Slow(t)
 	if dir := os.Getenv("ONCELOG_DESCRIPTORS_DIR"); dir != "" {
 		useFewDescriptors(t, dir)
 		return

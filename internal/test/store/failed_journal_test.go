@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -130,6 +131,7 @@ func (s *shop) useAfterFailure() {
 // TestFailedJournal_IsFinal fails each write and each sync of the journal during a transaction. Until the restart,
 // the store must leave the file alone, and the transaction must be whole or absent however the store ends.
 func TestFailedJournal_IsFinal(t *testing.T) {
+	sample.Slow(t)
 	faults := map[string]faultfs.Fault{
 		"torn write":      {Kinds: []faultfs.Kind{faultfs.Write}, Effect: faultfs.Torn},
 		"lost write-back": {Kinds: []faultfs.Kind{faultfs.Write}, Effect: faultfs.LoseLater},

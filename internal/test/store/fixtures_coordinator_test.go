@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/test/kafkadir"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
@@ -142,6 +143,7 @@ func (c *kafkaCopy) wantGroup(want kafkadir.GroupOffsets) int {
 // TestFixtures_Coordinator checks that coordinator and groups of a store with a directory of
 // Kafka return the same as Kafka's, and that ongoing transactions stay until their timeout.
 func TestFixtures_Coordinator(t *testing.T) {
+	sample.Slow(t)
 	transactions, offsets := 0, 0
 	for _, scenario := range scenarios(t, fixturesDir) {
 		if !exists(filepath.Join(fixturesDir, scenario, "data", ".kafka_cleanshutdown")) {

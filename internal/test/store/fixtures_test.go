@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/test/kafkadir"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // fixturesDir has log directories that real brokers wrote, and what they and their clients
@@ -31,6 +32,7 @@ func (f *fixture) path(parts ...string) string {
 
 // TestFixtures compares the results of the engine for Kafka's directories with those of Kafka.
 func TestFixtures(t *testing.T) {
+	sample.Slow(t)
 	root, other := fixturesDir, os.Getenv(fixturesVariable)
 	if other != "" {
 		root = other

@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/store/grouprecord"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -50,6 +51,7 @@ func TestFullDisk_StartRemovesDerivedFiles(t *testing.T) {
 
 // Another program has filled the disk, and takes every block that the store frees when it stops.
 func TestFullDisk_StopKeepsReserveFromOtherProgram(t *testing.T) {
+	sample.Slow(t)
 	for _, o := range []oncelog.Options{{}, {Direct: true}, {Durability: oncelog.DurabilityOS}} {
 		s := withBatches(t, o, 3, 2)
 		check(s.CreateTopic(t.Context(), "other", oncelog.TopicConfig{}))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -167,6 +168,7 @@ func TestDeleteTopic_CommittedOffsets(t *testing.T) {
 // must get the records that replace them. A group that had not read them continues at its
 // offset.
 func TestGroups_PowerLoss(t *testing.T) {
+	sample.Slow(t)
 	for _, level := range []oncelog.Durability{oncelog.DurabilityOS, oncelog.DurabilityFsync} {
 		mem := oncelog.NewMemFS()
 		s := newStore(t, 1, oncelog.Options{FS: mem, Durability: level})

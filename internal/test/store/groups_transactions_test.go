@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/txn"
@@ -166,6 +167,7 @@ func TestGroups_AbandonedTransaction(t *testing.T) {
 // TestGroups_OffsetsVisibleAfterCommit checks that the offsets are visible when Commit returns,
 // and that none is pending for the next transaction.
 func TestGroups_OffsetsVisibleAfterCommit(t *testing.T) {
+	sample.Slow(t)
 	transactions := int64(10_000)
 	if raceEnabled {
 		transactions = 1000

@@ -10,6 +10,7 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/test/rig"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -113,6 +114,7 @@ func (u *unsyncedLog) wantEnd(t *testing.T, mem *vfs.Mem, end int64) *vfs.Mem {
 // TestPowerLoss_SegmentLost loses unsynced segments in a power loss, and keeps later ones. The log must end before
 // the first loss, for recovery, verify and repair alike.
 func TestPowerLoss_SegmentLost(t *testing.T) {
+	sample.Slow(t)
 	compact := oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}
 	for _, c := range []struct {
 		name    string

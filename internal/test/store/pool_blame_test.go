@@ -14,6 +14,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
@@ -88,6 +89,7 @@ func TestRunPool_OwnErrorLooksLikeStop(t *testing.T) {
 // TestRunPool_TimeoutInStall: a timeout costs no attempt if the disk stalls, also if the handler waits with another
 // context. The test uses the real clock, because goroutines that wait for a mutex stop that of a bubble.
 func TestRunPool_TimeoutInStall(t *testing.T) {
+	sample.Slow(t)
 	for _, direct := range []bool{false, true} {
 		t.Run(fmt.Sprint("direct=", direct), func(t *testing.T) {
 			t.Parallel()

@@ -9,6 +9,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -113,6 +114,7 @@ func (b *idleBed) idlePath() string {
 // TestProducers_ExpireAcrossRestarts adds one producer in each of many short runs. None may expire before it has been
 // idle for the expiration in running time, and none may stay much longer.
 func TestProducers_ExpireAcrossRestarts(t *testing.T) {
+	sample.Slow(t)
 	const run = idleExpiration / 5
 	for name, c := range map[string]struct {
 		killed  bool

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 func (b *poolBed) wantStatus(want oncelog.QueueStatus) {
@@ -51,6 +52,7 @@ func TestQueueStatus_IdlePool(t *testing.T) {
 // TestQueue_DelayedLimitAboveDefault: more delayed records than the default allows survive
 // a restart. A limit for which that topic has no room is refused.
 func TestQueue_DelayedLimitAboveDefault(t *testing.T) {
+	sample.Slow(t)
 	const total = 10_100
 	s, ctx := newRestartable(t, 1, oncelog.Options{Durability: oncelog.DurabilityOS, Manual: true}), t.Context()
 	appendNumbers(t, s.Store, total)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 )
 
@@ -80,6 +81,7 @@ func TestQueue_BucketBesideLocalBacklog(t *testing.T) {
 
 // TestQueue_BacklogLargerThanCache: all records arrive, and the backlog is downloaded about once.
 func TestQueue_BacklogLargerThanCache(t *testing.T) {
+	sample.Slow(t)
 	const partitions, segments = 120, 2
 	for _, job := range []time.Duration{0, 500 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {

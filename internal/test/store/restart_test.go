@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/txn"
@@ -65,6 +66,7 @@ func (c *client) end(s *oncelog.Store, commit bool) error {
 // commit all of it, or nothing. That also applies if one of its partitions is at DurabilityOS,
 // if the store has a stronger level now, and if the first processes after the loss are killed.
 func TestCommit_AfterPowerLoss(t *testing.T) {
+	sample.Slow(t)
 	weak, strong := oncelog.TopicPartition{Topic: "weak"}, oncelog.TopicPartition{Topic: "strong"}
 	small := oncelog.Options{JournalBytes: 1 << 20, TailBytes: 256 << 10}
 	for name, c := range map[string]struct {

@@ -195,6 +195,7 @@ func (s *starved) pass(d time.Duration) {
 // TestShortage_Ends begins a shortage at each file operation of a call, and ends it a little later. The store must
 // then work without a restart and without Reopen.
 func TestShortage_Ends(t *testing.T) {
+	sample.Slow(t)
 	for _, c := range shortageCases {
 		for _, v := range []struct {
 			errno syscall.Errno

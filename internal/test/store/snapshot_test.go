@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // copyWriters are the transactional writers of TestStore_SnapshotWhileWriting.
@@ -23,6 +24,7 @@ var copyPartitions = []oncelog.TopicPartition{{Topic: "fsync", Index: 0}, {Topic
 // must be in all of its partitions or in none. Records that were appended one after the other,
 // over all partitions, must have no gap.
 func TestStore_SnapshotWhileWriting(t *testing.T) {
+	sample.Slow(t)
 	for _, direct := range []bool{false, true} {
 		t.Run(fmt.Sprint("direct=", direct), func(t *testing.T) {
 			fs := oncelog.NewMemFS()

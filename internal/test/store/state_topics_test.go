@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -13,6 +14,7 @@ import (
 // TestStateTopics_Trimmed checks that the state topics stay small however many transactions
 // there are, and lose nothing that is still needed, also after a power loss, at any level.
 func TestStateTopics_Trimmed(t *testing.T) {
+	sample.Slow(t)
 	for _, level := range []oncelog.Durability{oncelog.DurabilityFsync, oncelog.DurabilityOS} {
 		for _, direct := range []bool{false, true} {
 			t.Run(fmt.Sprint(level, ", direct ", direct), func(t *testing.T) {

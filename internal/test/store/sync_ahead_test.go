@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -95,6 +96,7 @@ func TestSyncAhead_NotWithAJournal(t *testing.T) {
 }
 
 func TestSyncAhead_FollowsAppendsUntilItHasCaughtUp(t *testing.T) {
+	sample.Slow(t)
 	b := newBacklog(t, oncelog.DurabilityOS)
 	b.during = func() error {
 		if len(b.calls) <= 5 {
@@ -140,6 +142,7 @@ func TestSyncAhead_EndsWhenACallerWaits(t *testing.T) {
 
 // Linux reports a failed write only once, so a sync after the step would succeed.
 func TestSyncAhead_FailedStepFailsThePartition(t *testing.T) {
+	sample.Slow(t)
 	for _, cause := range []error{syscall.EIO, syscall.ENOSPC} {
 		b := newBacklog(t, oncelog.DurabilityOS)
 		b.during = func() error { return cause }

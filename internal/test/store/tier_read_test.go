@@ -15,6 +15,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/log"
 )
@@ -268,6 +269,7 @@ func TestTierRead_NoTimestamps(t *testing.T) {
 
 // TestTierRead_WhileSegmentsMove reads and searches while segments are uploaded and removed.
 func TestTierRead_WhileSegmentsMove(t *testing.T) {
+	sample.Slow(t)
 	k := newReadBed(t)
 	ctx, stop := context.WithCancel(t.Context())
 	var readers sync.WaitGroup

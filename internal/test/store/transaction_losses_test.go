@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -66,6 +67,7 @@ func TestPowerLoss_TwiceUnderGroup(t *testing.T) {
 // TestPowerLoss_UnderPendingOffset: a transaction that is safe on the device has an offset of a
 // partition that loses records. It commits only if that offset then counts, and is in the log.
 func TestPowerLoss_UnderPendingOffset(t *testing.T) {
+	sample.Slow(t)
 	for _, c := range []struct {
 		committed, pending int64 // two of four records are left
 		commits            bool

@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // residentMiB returns a field of the status of the process.
@@ -27,6 +28,7 @@ func residentMiB(t *testing.T, field string) (kib int) {
 // TestCompact_MemoryOfLargeBatches takes batches through all stages: the first stays and is read
 // again, the second loses a record, gets a horizon and is compressed.
 func TestCompact_MemoryOfLargeBatches(t *testing.T) {
+	sample.Slow(t)
 	const batchMiB, restMiB = 12, 10
 	noise := make([]byte, batchMiB<<20)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(noise) // does not fail

@@ -17,6 +17,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/partition/cleaner"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -48,6 +49,7 @@ func twiceFilled(t *testing.T, change func(*rig)) (*rig, *faultfs.FS) {
 // TestSwap_Crash ends the store before each change of a cleaning: by a kill, and by power losses
 // that keep any subset of what was not synced. Every tool must take what is left.
 func TestSwap_Crash(t *testing.T) {
+	sample.Slow(t)
 	for name, change := range map[string]func(*rig){"journal": nil, "direct": direct, "split": direct} {
 		t.Run(name, func(t *testing.T) {
 			r, faults := twiceFilled(t, change)

@@ -24,6 +24,7 @@ var seeds = flag.Int("seeds", 30, "damaged copies of each directory")
 // TestTools_PredictRecovery crashes and damages directories at random. What verify and repair say
 // before a recovery must be what that recovery does.
 func TestTools_PredictRecovery(t *testing.T) {
+	sample.Slow(t)
 	all, seen, runs := origins(t), map[string]int{}, 0
 	for _, o := range all {
 		written := (&directory{T: t, mem: o.mem, tp: o.tp}).unacknowledgedEnd()

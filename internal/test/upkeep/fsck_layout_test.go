@@ -17,6 +17,7 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -69,6 +70,7 @@ type rowCase struct {
 // Each row goes through being missing, garbage and an older copy, and then through verify, open, repair and backup.
 // The rows of a cluster node get as far as verify, because only the node opens its directory.
 func TestLayout_EveryRow(t *testing.T) {
+	sample.Slow(t)
 	closed, killed, older := withMostFiles(t)
 	for _, row := range slices.Concat(layout.Root, layout.Segment, layout.Partition) {
 		if row.IsDir() {

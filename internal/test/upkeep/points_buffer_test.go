@@ -10,12 +10,14 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 )
 
 // TestWrite_StaysWithinItsBuffer checks the sizes of packs, and how many of them wait for a slow bucket. It also
 // checks that a store with another buffer, such as the next leader, does not upload them again.
 func TestWrite_StaysWithinItsBuffer(t *testing.T) {
+	sample.Slow(t)
 	for _, c := range []struct{ buffer, pack, uploads, next int64 }{{16 << 20, 8 << 20, 1, 0}, {32 << 20, 8 << 20, 2, 0}, {0, 16 << 20, 3, 16 << 20}} {
 		t.Run(fmt.Sprint(c.buffer), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

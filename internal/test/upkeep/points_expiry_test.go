@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 )
 
@@ -121,6 +122,7 @@ func TestExpire_KeepsAPointThatItCannotReadWhileASegmentIsMissing(t *testing.T) 
 
 // An old copy of the bucket answers some requests of a store that writes no points, and lacks the newest one.
 func TestExpire_OldCopyOfTheBucketCostsTheNewestPointNothing(t *testing.T) {
+	sample.Slow(t)
 	for first := range 12 {
 		for length := 1; length <= 3; length++ {
 			s := newSite(t, true, oncelog.TopicConfig{})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/log/bucket"
@@ -170,6 +171,7 @@ func (b *aged) List(_ context.Context, prefix, page string) (objects []bucket.Ob
 }
 
 func TestRestore_ReplicaOfYearsTakesBoundedMemory(t *testing.T) {
+	sample.Slow(t)
 	s := newTieredSite(t)
 	s.deleteBelow(orders, 2)
 	s.grow()

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 )
 
@@ -50,6 +51,7 @@ func (s *store) restored() *store {
 }
 
 func TestProof_BucketIsSwappedAtAnyRequest(t *testing.T) {
+	sample.Slow(t)
 	s, _ := busyStore(t)
 	requests := s.divert(nil, 0, 0)
 	s.sync()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -102,6 +103,7 @@ func TestUpload_WaitsForTransactions(t *testing.T) {
 
 // The power fails before each write of a round. The next round must leave all records readable, and no orphan.
 func TestUpload_PowerLossAtEveryStep(t *testing.T) {
+	sample.Slow(t)
 	for _, c := range []struct {
 		durability oncelog.Durability
 		direct     bool

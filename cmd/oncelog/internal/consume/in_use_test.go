@@ -7,12 +7,14 @@ import (
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // TestConsume_DirectoryInUse checks that the work of a running store causes no error, unless it
 // deletes the records that consume was about to read.
 func TestConsume_DirectoryInUse(t *testing.T) {
+	sample.Slow(t)
 	clitest.WhileInUse(t, func(t *testing.T, fsys vfs.FS) (err error) {
 		c := &consumer{source: source{fs: fsys, dirs: []string{"data"}, topics: []string{"t"}, index: allPartitions},
 			stderr: io.Discard, progress: &ui.Progress{}}

@@ -8,12 +8,14 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
 // TestDump_DirectoryInUse checks that the work of a running store is not taken for damage.
 func TestDump_DirectoryInUse(t *testing.T) {
+	sample.Slow(t)
 	for name, path := range map[string]string{"directory": "data", "partition": "data/t-0"} {
 		t.Run(name, func(t *testing.T) {
 			clitest.WhileInUse(t, func(t *testing.T, fsys vfs.FS) error {

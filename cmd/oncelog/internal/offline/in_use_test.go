@@ -9,12 +9,14 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
 // TestVerify_DirectoryInUse checks that the work of a running store is not taken for damage.
 func TestVerify_DirectoryInUse(t *testing.T) {
+	sample.Slow(t)
 	clitest.WhileInUse(t, func(t *testing.T, fsys vfs.FS) error {
 		kinds, stderr, err := verifyOf(t.Context(), t, fsys, "data")
 		for _, f := range kinds["finding"] {
@@ -42,6 +44,7 @@ func TestTopics_DirectoryInUse(t *testing.T) {
 
 // TestBackup_DirectoryInUse checks that no partition counts as damaged, and that the copy is sound.
 func TestBackup_DirectoryInUse(t *testing.T) {
+	sample.Slow(t)
 	copies := 0
 	clitest.WhileInUse(t, func(t *testing.T, fsys vfs.FS) error {
 		copies++

@@ -16,6 +16,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -94,6 +95,7 @@ func wantRecovered(t *testing.T, mem *vfs.Mem, after string) {
 // TestRecover_Faults makes the n-th operation fail, or all from then on because the disk is
 // full. The error must be reported with exit code 2, and the next run must succeed.
 func TestRecover_Faults(t *testing.T) {
+	sample.Slow(t)
 	torn := tornInMemory(t)
 	writes := []faultfs.Kind{faultfs.Write, faultfs.Allocate}
 	for _, c := range []struct {
@@ -134,6 +136,7 @@ func TestRecover_Faults(t *testing.T) {
 // TestRecover_Stopped stops the recovery at any time. It must end, say that nothing is lost,
 // release the lock, and the next run must do the rest.
 func TestRecover_Stopped(t *testing.T) {
+	sample.Slow(t)
 	torn := tornInMemory(t)
 	stopped, done := 0, 0
 	for n := 0; done < 3; n += 2 {

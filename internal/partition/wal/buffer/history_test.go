@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -150,6 +151,7 @@ func (h *history) expect() (want []Slot) {
 // TestReadSlots_AfterKill checks that after a kill the slots have exactly what was published
 // and not yet drained, whatever they had before, and that the segments have the rest.
 func TestReadSlots_AfterKill(t *testing.T) {
+	sample.Slow(t)
 	for seed := range uint64(10) {
 		h := newHistory(t, seed, 3)
 		for range 400 {
@@ -190,6 +192,7 @@ func describe(s Slot) Slot {
 // batches of its partition, from its position on, as the partition has them now: nothing of
 // other partitions or of earlier uses of the slot, and nothing that was cut.
 func TestReadSlots_AfterPowerLoss(t *testing.T) {
+	sample.Slow(t)
 	seeds, batches := uint64(20), 0
 	if raceEnabled {
 		seeds = 3

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -87,6 +88,7 @@ func prefixOf(got, held []Slot) bool {
 // TestReadSlots_BitFlip changes each byte of a file. In the same boot ReadSlots returns
 // everything, or an error; after another boot, a first part of it.
 func TestReadSlots_BitFlip(t *testing.T) {
+	sample.Slow(t)
 	o := SlotsOptions{Bytes: blockBytes + 2*slotBytesMin, SlotBytes: slotBytesMin, Boot: [16]byte{1}}
 	file, held := mappedFile(t, o, 700)
 	if len(held) != 2 || held[0].Batches != 3 {

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -258,6 +259,7 @@ func TestSlots_ReclaimedAgain(t *testing.T) {
 // TestOpenSlots_Partitions checks the size of the slots, and that a batch of the largest size survives a kill in each
 // of them.
 func TestOpenSlots_Partitions(t *testing.T) {
+	sample.Slow(t)
 	const quarter, overhead = 261_116, 4096 + 16
 	for _, c := range []struct {
 		o               SlotsOptions

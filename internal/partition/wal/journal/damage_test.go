@@ -9,6 +9,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -46,6 +47,7 @@ func withContent(t testing.TB, b []byte) *vfs.Mem {
 // or a *DamageError. Only the last run may be dropped, always as a whole: a damaged one looks
 // like one that was never completed.
 func TestRead_BitFlip(t *testing.T) {
+	sample.Slow(t)
 	for _, wraps := range []bool{false, true} {
 		w, mem := written(t, 4)
 		if wraps { // the last runs are in the second half, the first is freed or not

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -19,6 +20,7 @@ var histories = flag.Int("journal.histories", 60, "random histories with crashes
 // of what was published is there, with everything that was promised, also if recovery was
 // interrupted too.
 func TestRandomHistories(t *testing.T) {
+	sample.Slow(t)
 	for seed := range uint64(*histories) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { history(t, seed) })
 	}

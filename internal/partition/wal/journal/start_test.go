@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -127,6 +128,7 @@ func TestRemove(t *testing.T) {
 // nothing is promised afterwards, and nothing promised before is lost, whatever the failed
 // operation left on the disk.
 func TestFailedOperation(t *testing.T) {
+	sample.Slow(t)
 	plans := map[string]func(n int) faultfs.Plan{
 		"fail": func(n int) faultfs.Plan { return faultfs.FailNth(n, nil, faultfs.Write, faultfs.Sync) },
 		"short": func(n int) faultfs.Plan { // a full device would not be final: see TestFlush_NoRoom
