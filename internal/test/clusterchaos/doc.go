@@ -1,5 +1,5 @@
 // Package clusterchaos tests three real processes, with TLS between them. It needs Linux, but no
-// privileges. "make test" runs only the tests of its checker.
+// privileges. "make test-ci" runs only the tests of its checker.
 //
 //   - "make cluster-chaos" runs TestServe and TestEmbedded under kills, pauses, cut links, wiped
 //     directories, hanging disks, damaged files, zeroed ends of the Raft log and wrong clocks.

@@ -68,7 +68,7 @@ func (f importFunc) Import(path string) (*types.Package, error) { return f(path)
 func checkTypes(t *testing.T, dir, platform string, patterns ...string) (complaints []string) {
 	t.Helper()
 	system, arch, _ := strings.Cut(platform, "/")
-	args := append([]string{"list", "-tags=", "-tags=", "-deps", "-json=ImportPath,Dir,GoFiles,ImportMap"}, patterns...)
+	args := append([]string{"list", "-tags=", "-deps", "-json=ImportPath,Dir,GoFiles,ImportMap"}, patterns...)
 	cmd := exec.CommandContext(t.Context(), "go", args...)
 	cmd.Dir, cmd.Stderr = dir, os.Stderr
 	cmd.Env = append(os.Environ(), "GOOS="+system, "GOARCH="+arch, "CGO_ENABLED=0")

@@ -4,7 +4,7 @@
 // Every process that can open an S3 bucket must call [Isolate] first, or be started with [Environment]. The AWS SDK
 // then finds only fixed keys, and contacts neither AWS nor a metadata service.
 //
-// "make test" runs the client against the model only, and no test runs against Amazon S3. The client relies on
+// "make test-ci" runs the client against the model only, and no test runs against Amazon S3. The client relies on
 // these statements of Amazon's documentation, which the model implements:
 //   - User guide, data consistency model: gets and listings see every completed put and delete. The ownership
 //     of a prefix and reading an upload back rely on that.
