@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/cluster"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // clusterOfOne starts the only node of a cluster on the disk, and waits until it leads.
@@ -34,6 +35,7 @@ func clusterOfOne(t *testing.T, o Options) (b *Broker, dir string) {
 // TestFetch_MemberIsOpenedAgainUnderAResponse closes the store of a node, and does to its segment
 // what the next opening does after a failed commit. The client reads while the bytes are missing.
 func TestFetch_MemberIsOpenedAgainUnderAResponse(t *testing.T) {
+	sample.Slow(t)
 	b, dir := clusterOfOne(t, Options{})
 	store, tp, one := b.Store(), oncelog.TopicPartition{Topic: "orders"}, zeros(t, batch.Plain, 500_000)
 	err := store.CreateTopic(t.Context(), "orders", oncelog.TopicConfig{})

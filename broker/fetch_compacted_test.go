@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -120,6 +121,7 @@ func (s *sparseLog) fetch(version int16, isolation int8, offset int64, bytesMax 
 // TestFetch_CompactedLog reads at every offset of random logs with gaps, thinned batches and batches
 // without records. No record is skipped, and each kind of client gets to the end.
 func TestFetch_CompactedLog(t *testing.T) {
+	sample.Slow(t)
 	for seed := range uint64(4) {
 		s, random := newSparseLog(t), rand.New(rand.NewPCG(seed, 0))
 		for range 30 {

@@ -127,6 +127,7 @@ func TestFetch_PartitionsOfEverySize(t *testing.T) {
 // TestFetch_FromTheFileOnlyBelowTheRecoveryPoint changes a byte of a segment while the response lies
 // in the client's socket. The client sees that only if nothing has copied the byte.
 func TestFetch_FromTheFileOnlyBelowTheRecoveryPoint(t *testing.T) {
+	sample.Slow(t)
 	aloneAndInCluster(t, func(t *testing.T, b *Broker, dir string) {
 		if err := b.Store().CreateTopic(t.Context(), "orders", oncelog.TopicConfig{}); err != nil {
 			t.Fatal(err)

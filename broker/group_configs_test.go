@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/persisted"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 const (
@@ -129,6 +130,7 @@ func TestGroupConfigs_Effect(t *testing.T) {
 }
 
 func TestGroupConfigs_Bounded(t *testing.T) {
+	sample.Slow(t)
 	p := newPipeline(t, limited(t, Options{}))
 	name := func(i int) string { return fmt.Sprint(i, strings.Repeat("g", 32_000)) }
 	fit := persisted.ConfigsBytesMax / 32_100

@@ -187,6 +187,7 @@ func TestOAuth_Keys(t *testing.T) {
 // TestOAuth_ProviderDown: known keys work during an outage, also after a restart. A client with a newer key is not
 // refused, which would be final for it, but disconnected.
 func TestOAuth_ProviderDown(t *testing.T) {
+	sample.Slow(t)
 	quick := func(l *Listener) {
 		l.OAuth.Refresh, l.OAuth.RetryBackoffMax = 100*time.Millisecond, 100*time.Millisecond
 	}

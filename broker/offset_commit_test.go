@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/groups"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // createAgain deletes a topic if it exists, creates it, and returns its new id.
@@ -100,6 +101,7 @@ func TestOffsetCommit_TopicReplacedAfterLookup(t *testing.T) {
 
 // TestOffsetCommit_RacesWithDeletion commits without pause while the topic is replaced again and again.
 func TestOffsetCommit_RacesWithDeletion(t *testing.T) {
+	sample.Slow(t)
 	aloneAndInCluster(t, func(t *testing.T, b *Broker, _ string) {
 		payments := createAgain(t, b, "payments")
 		var orders atomic.Pointer[oncelog.TopicID]

@@ -317,6 +317,7 @@ func TestSlow_NoSpoolWithEnoughMemory(t *testing.T) {
 
 // TestSlow_UploadsEndTogether: a request that needs memory does not wait for all slow uploads that are complete.
 func TestSlow_UploadsEndTogether(t *testing.T) {
+	sample.Slow(t)
 	k := newSlowBed(t, false, oncelog.Options{})
 	finish := k.startUploads()
 	k.untilMostAreSpooled()

@@ -88,6 +88,7 @@ func TestRecover_TornTail(t *testing.T) {
 // TestRecover_FlippedBit flips bits all over the log. Above the recovery point the log must be
 // cut there. Below it, Load must return an error and change nothing.
 func TestRecover_FlippedBit(t *testing.T) {
+	sample.Slow(t)
 	origin := unclean(t, 6, 6)
 	whole := origin.read(logFile)
 	pos := 0

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -53,6 +54,7 @@ func TestRepair_Exchanged(t *testing.T) {
 // process and by power losses, with and without hard links. Another repair must restore all
 // records.
 func TestRepair_ExchangedInterrupted(t *testing.T) {
+	sample.Slow(t)
 	origin := closedLog(t, fiftyBatches)
 	want, _ := origin.records()
 	origin.exchange(1, 3)

@@ -272,6 +272,7 @@ func eachClean(t *testing.T, do func(short string, fresh func(testing.TB) *damag
 // TestRepair_LostSegment removes a segment. The records of the others must keep their offsets,
 // and the offsets must have no gap.
 func TestRepair_LostSegment(t *testing.T) {
+	sample.Slow(t)
 	tried := 0
 	eachClean(t, func(short string, fresh func(testing.TB) *damagedLog) {
 		n := len(fresh(t).logs)

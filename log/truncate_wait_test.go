@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 
@@ -67,6 +68,7 @@ func TestTruncate_WakesWaiters(t *testing.T) {
 // TestRead_DuringTruncation checks that reads, copies and lookups below the offset of a
 // truncation are not disturbed by it.
 func TestRead_DuringTruncation(t *testing.T) {
+	sample.Slow(t)
 	for _, level := range []Durability{DurabilityOS, DurabilityFsync} {
 		c := Config{SegmentBytes: 4000, IndexIntervalBytes: 100, Durability: level}
 		t.Run(level.String(), func(t *testing.T) {

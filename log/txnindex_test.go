@@ -15,6 +15,7 @@ import (
 // after a clean close and a crash, with and without the start of the log. Readers must get the
 // same aborted transactions as before.
 func TestTxnIndex_Rebuilt(t *testing.T) {
+	sample.Slow(t)
 	for _, clean := range []bool{true, false} {
 		for _, deleted := range []int{0, 1, 25} {
 			origin := newMachine(t, small)

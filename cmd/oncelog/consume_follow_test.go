@@ -17,6 +17,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -87,6 +88,7 @@ func openedStore(t testing.TB, dir string, d oncelog.Durability) *oncelog.Store 
 // TestConsume_Follow checks that records appended by another process are delivered, over new
 // segments and after the store was closed and opened, until Ctrl-C.
 func TestConsume_Follow(t *testing.T) {
+	sample.Slow(t)
 	for _, d := range []oncelog.Durability{oncelog.DurabilityFsync, oncelog.DurabilityOS} {
 		t.Run(d.String(), func(t *testing.T) { consumeFollows(t, d) })
 	}

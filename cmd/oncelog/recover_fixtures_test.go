@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/test/kafkadir"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // crashes are directories as a crash left them, with the results of Kafka's own recovery of the
@@ -36,6 +37,7 @@ var crashes = []struct {
 // TestRecover_SameAsKafka checks that a directory has the same records after recover as after
 // Kafka's recovery, is undamaged, and does not change if it is recovered again.
 func TestRecover_SameAsKafka(t *testing.T) {
+	sample.Slow(t)
 	compared := 0
 	for _, crash := range crashes {
 		t.Run(crash.name, func(t *testing.T) {

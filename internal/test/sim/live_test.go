@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/test/rig"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
@@ -30,6 +31,7 @@ type liveWriter struct {
 // dies at some operation. Everything that was acknowledged at a level that survives must be
 // there, once and in order.
 func TestLiveStore(t *testing.T) {
+	sample.Slow(t)
 	rng := rand.New(rand.NewPCG(rand.Uint64(), 0))
 	mem := vfs.NewMem()
 	var writers []*liveWriter
@@ -37,10 +39,7 @@ func TestLiveStore(t *testing.T) {
 		tp := oncelog.TopicPartition{Topic: []string{"fsync", "os"}[i%2], Index: int32(i / 2 % 2)}
 		writers = append(writers, &liveWriter{tp: tp, id: int64(i), acked: map[int32]int64{}})
 	}
-	rounds := 40
-	if testing.Short() {
-		rounds = 10
-	}
+	const rounds = 40
 	total := 0
 	for round := range rounds {
 		limit := int64(50 + rng.IntN(2500))

@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/store/kraft"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -31,7 +32,10 @@ func removeSegment(t testing.TB, mem *vfs.Mem, partition string, base int64) {
 
 // TestDamage_FirstSegmentLostAfterCrash removes the segment with the log start from a store
 // that crashed before its first checkpoint. Readers must get an error after each Open.
-func TestDamage_FirstSegmentLostAfterCrash(t *testing.T) { synctest.Test(t, firstSegmentLost) }
+func TestDamage_FirstSegmentLostAfterCrash(t *testing.T) {
+	sample.Slow(t)
+	synctest.Test(t, firstSegmentLost)
+}
 
 func firstSegmentLost(t *testing.T) {
 	const batches = 50 // of 100 KB: more than fits into the write buffer

@@ -114,6 +114,7 @@ func TestGroups_QuietTopic(t *testing.T) {
 // TestDeleteTopic_CommittedOffsets checks that committed offsets of a deleted topic do not
 // apply to a new topic with the same name, wherever a crash interrupts the deletion.
 func TestDeleteTopic_CommittedOffsets(t *testing.T) {
+	sample.Slow(t)
 	mem := oncelog.NewMemFS()
 	left := map[string]*oncelog.MemFS{}
 	var mu sync.Mutex

@@ -14,6 +14,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
@@ -55,6 +56,7 @@ func hasOnly(t *testing.T, s *oncelog.Store, want ...string) {
 }
 
 func TestAppendDraft_ValueFaults(t *testing.T) {
+	sample.Slow(t)
 	for _, o := range []oncelog.Options{{}, {Durability: oncelog.DurabilityOS}, {Direct: true}} {
 		for _, size := range []int{10, 5000, 500_000} {
 			s := newStore(t, 1, o)
@@ -110,6 +112,7 @@ func failingLater(t *testing.T, b []byte, from int) (mapped []byte, fail func())
 
 // TestAppend_BatchFaults lets a batch fault after it was checked: when its segment grows for it.
 func TestAppend_BatchFaults(t *testing.T) {
+	sample.Slow(t)
 	calls := map[string]func(*oncelog.Store, batch.Batch) error{
 		"Append": func(s *oncelog.Store, b batch.Batch) error {
 			_, err := s.Append(t.Context(), partition(0), b, oncelog.AppendOptions{})

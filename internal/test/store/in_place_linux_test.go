@@ -17,6 +17,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -180,6 +181,7 @@ func TestScan_FunctionFailsOrMovesReader(t *testing.T) {
 // TestScan_FileIsCut cuts the file under record 10: before it, in its page, in the same result, in
 // the last page of that result, and in a later one. Each record takes 1070 bytes.
 func TestScan_FileIsCut(t *testing.T) {
+	sample.Slow(t)
 	for _, size := range []int64{0, 11*1070 + 200, 100_000, 244*1070 - 500, 700_000} {
 		onBothSystems(t, oncelog.Options{}, func(b *mappedBed) {
 			r := b.reader()
@@ -258,6 +260,7 @@ func TestView_FaultOfTheProgramStaysAPanic(t *testing.T) {
 
 // TestView_OutlivesItsSegment holds a result while its segment goes away.
 func TestView_OutlivesItsSegment(t *testing.T) {
+	sample.Slow(t)
 	for name, end := range map[string]func(*mappedBed) error{
 		"retention": func(b *mappedBed) error {
 			l, err := b.store.HeldLog(owner.Store(), partition(0))

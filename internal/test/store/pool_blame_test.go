@@ -23,6 +23,7 @@ import (
 // TestRunPool_RefusedPartition: jobs keep their attempts while a partition that they need has failed to open, with
 // whichever call they find that out.
 func TestRunPool_RefusedPartition(t *testing.T) {
+	sample.Slow(t)
 	out := oncelog.TopicPartition{Topic: "out"}
 	for name, harm := range map[string]func(dir string) error{
 		"missing": os.RemoveAll,

@@ -60,6 +60,7 @@ func backlogStore(t testing.TB, partitions, segments int) (s *oncelog.Store, dow
 
 // TestQueue_BucketBesideLocalBacklog: a download is still there when a worker returns from a long job.
 func TestQueue_BucketBesideLocalBacklog(t *testing.T) {
+	sample.Slow(t)
 	for _, job := range []time.Duration{40 * time.Millisecond, 2 * time.Minute} {
 		synctest.Test(t, func(t *testing.T) {
 			s, downloaded := backlogStore(t, 1, 2)

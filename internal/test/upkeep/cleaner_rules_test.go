@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -169,6 +170,7 @@ func TestCompact_WholeBatchesAndSegmentsStayAsTheyAre(t *testing.T) {
 
 // TestCompact_LargeBatch has more keys than the map, and more bytes than the buffers that are kept.
 func TestCompact_LargeBatch(t *testing.T) {
+	sample.Slow(t)
 	for _, codec := range []batch.Codec{batch.CodecNone, batch.CodecLZ4, batch.CodecZstd} {
 		r := newRig(t, oncelog.TopicConfig{}, func(r *rig) { direct(r); r.codec, r.options.Compaction.MapBytes = codec, 1024 })
 		records := []string{"large=" + strings.Repeat("x", 9<<20), "deleted"}

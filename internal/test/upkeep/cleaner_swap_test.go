@@ -186,6 +186,7 @@ func flipBit(name string, pos int64, bit byte) func(*testing.T, *vfs.Mem) {
 
 // TestSwap_Failure fails each change of a cleaning in turn. A full device stops only the cleaner.
 func TestSwap_Failure(t *testing.T) {
+	sample.Slow(t)
 	template, _ := twiceFilled(t, direct)
 	must(t, template.Close(t.Context()))
 	kinds := []faultfs.Kind{faultfs.Write, faultfs.Sync, faultfs.SyncDir, faultfs.Rename, faultfs.Remove}

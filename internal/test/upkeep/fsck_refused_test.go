@@ -164,6 +164,7 @@ func (d *directory) continuesAt(s *oncelog.Store, end int64) {
 }
 
 func TestRefused_AfterAnyTwoEvents(t *testing.T) {
+	sample.Slow(t)
 	for _, r := range refusals(t) {
 		t.Run(r.name, func(t *testing.T) {
 			for n := range verdict.Events * verdict.Events {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/log"
 )
@@ -43,6 +44,7 @@ func local(t *testing.T, s *oncelog.Store) (lines []string) {
 }
 
 func TestRestore_DirectoriesOfKafka(t *testing.T) {
+	sample.Slow(t)
 	// moveHead makes the first segment one that only Kafka's remote store has.
 	moveHead := func(t *testing.T, dir string) {
 		files, err := filepath.Glob(filepath.Join(dir, "idem-0", fmt.Sprintf("%020d.*", 0)))

@@ -22,6 +22,7 @@ func (s *site) write(points int, pause time.Duration) {
 }
 
 func TestExpire_StepOfTheClockDeletesNoPoint(t *testing.T) {
+	sample.Slow(t)
 	const year = 365 * 24 * time.Hour
 	for name, steps := range map[string][]time.Duration{
 		"forwards": {year}, "backwards": {-year}, "forwards and back": {year, -year}, "backwards and back": {-year, year},

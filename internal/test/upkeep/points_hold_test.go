@@ -49,6 +49,7 @@ func (s *site) readOnly() *membucket.Bucket {
 }
 
 func TestRestore_HoldsItsPointForDays(t *testing.T) {
+	sample.Slow(t)
 	s := newTieredSite(t)
 	point, want := s.newestPoint(), values(t, s.Store, orders)
 	copied, err := s.restoreSlowly(s.bucket.Handle(), 4, 20)

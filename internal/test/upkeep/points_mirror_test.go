@@ -67,6 +67,7 @@ func idOf(t *testing.T, s *site) tier.ID {
 
 // A tool copies the folders of the bucket in some order while the store goes on.
 func TestRestore_MirrorOfABusyBucket(t *testing.T) {
+	sample.Slow(t)
 	skipped := 0
 	for seed := range sample.Size(200, 16) {
 		s, mirror := newTieredSite(t), membucket.New()

@@ -188,6 +188,7 @@ func TestWrite_ObjectsStayBoundedOverMonths(t *testing.T) {
 }
 
 func TestWrite_ContinuesALargeUploadAfterAFailure(t *testing.T) {
+	sample.Slow(t)
 	const total, pack = 50 << 20, 16 << 20
 	s := newSite(t, true, oncelog.TopicConfig{})
 	s.fill(orders, total, 512<<10)
