@@ -44,7 +44,7 @@ var (
 	ErrCorrupt          = log.ErrCorrupt                        // see *CorruptionError
 	ErrFault            = log.ErrFault                          // a file was cut or its disk failed while its records were used in place; read again
 	ErrBatchTooLarge    = log.ErrBatchTooLarge                  // larger than a segment may be
-	ErrOutOfOrder       = producerstate.ErrOutOfOrderSequence   // a batch of the producer is missing before this one
+	ErrOutOfOrder       = producerstate.ErrOutOfOrderSequence   // the batch neither continues its producer's sequence nor is a known retry
 	ErrDuplicate        = producerstate.ErrDuplicateSequence    // known to be stored, but not as one of the last five batches
 	ErrFenced           = producerstate.ErrInvalidProducerEpoch // a newer instance of the producer has written
 	ErrTxnState         = producerstate.ErrInvalidTxnState      // the batch does not fit the state of its transaction

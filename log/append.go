@@ -256,7 +256,7 @@ func (l *Log) append(ctx context.Context, a *Appended, r *request, d *batch.Draf
 	var need demand
 	need.setFor(r)
 	if err := l.admit(ctx, &need, func() error { return l.appendLocked(a, r, d) }); err != nil {
-		return r.explainZeroOptions(l.rememberRejected(r, err))
+		return r.refuse(ctx, l, l.rememberRejected(r, err))
 	}
 	if a.Duplicate && r.hasZeroOptions() {
 		if err := l.confirmDuplicate(a, r.batch, d); err != nil {

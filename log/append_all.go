@@ -68,7 +68,7 @@ func (h held) submitGroup(ctx context.Context, list []Submission, group []reques
 	}
 	done, err := l.appendGroup(ctx, list, group[:valid])
 	if err != nil {
-		refused = group[done].explainZeroOptions(err)
+		refused = group[done].refuse(ctx, l, err)
 	} else if last := done - 1; last >= 0 && list[last].Appended.Duplicate && group[last].hasZeroOptions() {
 		refused = l.confirmDuplicate(&list[last].Appended, list[last].Batch, nil)
 		if refused != nil {

@@ -99,6 +99,20 @@ func TestRetry_UnstoredBatchIsNoDuplicate(t *testing.T) {
 	}
 }
 
+func TestRetry_StoredBeforeMeansDurable(t *testing.T) {
+	b := newDirectBed(t, Config{})
+	fsys := faultfs.New(b.fs, faultfs.Plan{})
+	b.o.FS = fsys
+	b.o.Config.Durability = DurabilityOS
+	b.reopen()
+	b.sendEach(retrier, 0, 2, 4, 6, 8, 10)
+	fsys.SetPlan(faultfs.FailNth(0, nil, faultfs.Sync))
+	_, err := b.l.Append(t.Context(), idempotent(retrier, 0, 2), AppendOptions{Durability: DurabilityFsync})
+	if !errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, producerstate.ErrDuplicateSequence) {
+		t.Errorf("the retry of a batch whose sync fails gets %v", err)
+	}
+}
+
 func TestRetry_OriginalRemovedOrDamaged(t *testing.T) {
 	b := newDirectBed(t, Config{SegmentBytes: 150})
 	first := b.sendEach(retrier, 0, 2, 4, 6, 8)
