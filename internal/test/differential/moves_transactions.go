@@ -167,6 +167,9 @@ const commitEnlists = 5
 // member id and instance id.
 var refusalsOfGroups = []int64{12, 22, 25, 69, 82, 113}
 
+// commitNamesMember is the first version of TxnOffsetCommit that has a generation. An earlier one can create a group.
+const commitNamesMember = 3
+
 func commitInTransaction(g *gen) {
 	p, group := g.transactional(), g.group()
 	if g.percent(90) != p.tv2 {
@@ -174,6 +177,9 @@ func commitInTransaction(g *gen) {
 	}
 	request := p.request(g, g.committer(group))
 	version := p.version(g, "TxnOffsetCommit", commitEnlists)
+	if version < commitNamesMember {
+		g.anchor(group)
+	}
 	request["Topics"] = g.offsets(version >= txnOffsetsByID)
 	answer := g.send("TxnOffsetCommit", version, request)
 	byGroup := func(code int64) bool { return slices.Contains(refusalsOfGroups, code) }
