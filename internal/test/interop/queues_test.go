@@ -151,8 +151,15 @@ func (w *queueWork) turn(address string, newGroups ...string) {
 		for i := range int32(queuePartitions) {
 			starts.AddOffset(queueTopic, i, 0, -1)
 		}
-		answers, err := admin.AlterShareGroupOffsets(w.Context(), group, starts)
-		w.check(cmp.Or(err, answers.Error()))
+		eventually(w.T, "the coordinator of "+group+" is loaded", func() bool {
+			answers, err := admin.AlterShareGroupOffsets(w.Context(), group, starts)
+			err = cmp.Or(err, answers.Error())
+			if errors.Is(err, kerr.CoordinatorLoadInProgress) {
+				return false
+			}
+			w.check(err)
+			return true
+		})
 		w.groups[group] = w.newModel()
 	}
 	for _, group := range slices.Sorted(maps.Keys(w.groups)) {
