@@ -89,11 +89,11 @@ func oneIf(is bool) float64 {
 func (e exposition) broker(m *broker.Metrics) {
 	e.number("oncelog_connections", gauge, "Open client connections.", float64(m.Connections))
 	e.number("oncelog_connections_refused_total", counter, "Connections closed because there were too many.", float64(m.ConnectionsRefused))
-	refusals := e.family("oncelog_limit_refusals_total", counter, "Requests or batches refused at a limit of what clients can make the broker keep.", "limit")
+	refusals := e.family("oncelog_limit_refusals_total", counter, "Requests or batches refused at the limit that the label names, such as that for producers or groups.", "limit")
 	for limit, n := range m.LimitRefusals {
 		refusals(float64(n), limit)
 	}
-	used := e.family("oncelog_limit_used_ratio", gauge, "Part of a limit of what clients can make the broker keep that is in use. New ones are refused from 1 on.", "limit")
+	used := e.family("oncelog_limit_used_ratio", gauge, "Used fraction of the limit for producers, groups, transactional ids, partitions or connections. At 1, the broker refuses new ones of that kind.", "limit")
 	for limit, ratio := range m.LimitUse {
 		used(ratio, limit)
 	}
@@ -140,7 +140,7 @@ func (e exposition) store(c *counters) {
 	e.number("oncelog_stalled", gauge, "Partitions and transactions with an operation that takes longer than 5 s.", float64(m.Stalled))
 	e.number("oncelog_transactions_ongoing", gauge, "Partitions with an ongoing transaction.", float64(m.OpenTransactions))
 	e.number("oncelog_producers", gauge, "Producer entries in all partitions.", float64(m.Producers))
-	e.number("oncelog_producers_forgotten_total", counter, "Entries of idle producers removed because of oncelog.producers.max.", float64(m.ProducersEvicted))
+	e.number("oncelog_producers_forgotten_total", counter, "Entries of idle producers removed to stay within the memory budget, or within oncelog.producers.max if that is set.", float64(m.ProducersEvicted))
 	e.number("oncelog_compactions_total", counter, "Completed compaction runs.", float64(m.Compactions))
 	e.number("oncelog_compaction_read_bytes_total", counter, "Bytes that the cleaner has read.", float64(m.CompactionReadBytes))
 	e.number("oncelog_compaction_freed_bytes_total", counter, "Bytes that the cleaner has freed.", float64(m.CompactionFreedBytes))
