@@ -21,7 +21,7 @@
 //
 // One goroutine calls the methods that change the log, and Entries, ShareOf and Tail. It calls Append,
 // Mark, Retire, Begin, Settle and Close only while no write is in flight. All other methods are safe for
-// concurrent use. docs/reference/file-formats.md describes the format.
+// concurrent use. docs/internals/file-formats.md describes the format.
 //
 // docs/internals/decisions/raft-log.md has the reasons for the design.
 package raftlog

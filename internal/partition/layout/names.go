@@ -1,6 +1,6 @@
 package layout
 
-// The names at the root. docs/reference/file-formats.md describes the formats.
+// The names at the root. docs/internals/file-formats.md describes the formats.
 const (
 	Lock           = ".lock"
 	CleanShutdown  = ".kafka_cleanshutdown"

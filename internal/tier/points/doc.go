@@ -13,5 +13,5 @@
 // A point writes only its token into the store, and a Writer starts from what the bucket has. So a
 // new leader continues with the runs of the old one, after comparing them with its own segments.
 //
-// docs/reference/file-formats.md describes the objects.
+// docs/internals/file-formats.md describes the objects.
 package points
