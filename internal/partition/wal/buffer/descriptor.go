@@ -10,12 +10,7 @@ import (
 // A descriptor says of one batch in a slot what the checksum in the batch does
 // not: that it belongs to this use of the slot, and where in it.
 //
-//	0       4       8       12      16
-//	+-------+-------+-------+-------+
-//	| check | CRC   | size  | leader|
-//	|       |       |       | epoch |
-//	+-------+-------+-------+-------+
-//
+// It has four fields: a check value, and the batch's CRC, size and leader epoch. The
 // check is 32 bits of a hash (see descriptorOf) of the generation of the slot, the
 // number of the batch in it, the position of the batch in the segment, its base
 // offset, and the other three. Descriptors grow down from the end of the slot.

@@ -25,20 +25,10 @@
 //
 // # The file of Slots
 //
-// All numbers are little endian.
+// The file has a header and slots of equal size. A slot has two copies of its header, a published
+// word, the batches, and a descriptor for each batch. docs/internals/file-formats.md describes the bytes.
 //
-//	0        4096         4096 + slot size
-//	+--------+------------+------------+-----+
-//	| header | slot 0     | slot 1     | ... |
-//	+--------+------------+------------+-----+
-//
-//	a slot: 1024           2048           4096                            end
-//	+-------+------+-------+------+-------+-------------+-------+---------+
-//	| header| ...  | publi-| ...  | header| batches     |   ... |   descr.|
-//	| copy A|      | shed  |      | copy B| as stored ->|       |<- 2 1 0 |
-//	+-------+------+-------+------+-------+-------------+-------+---------+
-//
-// header.go and descriptor.go draw the rest. Put copies a batch, then writes its
+// Put copies a batch, then writes its
 // descriptor, then stores the published word: count and bytes in one, so that
 // they cannot disagree. The word is believed within one boot of the machine. After
 // a power loss any page may be older than any other, and some may be of an earlier

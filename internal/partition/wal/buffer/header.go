@@ -26,12 +26,7 @@ const (
 	fileBytesMax = 64 << 30
 )
 
-// The header of the file, written before anything is put into it:
-//
-//	0              16       20       24            32            40      56
-//	+--------------+--------+--------+-------------+-------------+-------+----------+
-//	| oncelog tail | version| count  | slot size   | store       | boot  | xxhash64 |
-//	+--------------+--------+--------+-------------+-------------+-------+----------+
+// The header of the file, written before anything is put into it. docs/internals/file-formats.md has its fields.
 const (
 	fileMagic      = "oncelog tail\x00\x00\x00\x00"
 	posVersion     = 16
@@ -110,13 +105,7 @@ func (h fileHeader) wrong() string {
 }
 
 // The header of a slot, twice in its first block, with the published word
-// between; each of the three lies in a sector of its own:
-//
-//	0          8          16         24      28      32        48        56       64       72      76    80
-//	+----------+----------+----------+-------+-------+---------+---------+--------+--------+-------+-----+
-//	| xxhash64 | sequence | generat- | state | parti-| topic   | segment | pos    | base   | slot  | 0   |
-//	|          |          | ion      |       | tion  |         |         |        | offset |       |     |
-//	+----------+----------+----------+-------+-------+---------+---------+--------+--------+-------+-----+
+// between; each of the three lies in a sector of its own.
 const (
 	posHeaderA     = 0
 	posPublished   = 1024

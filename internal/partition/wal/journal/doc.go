@@ -21,28 +21,8 @@
 //
 // The file oncelog.journal keeps its length: it is written once with zeros, so
 // that a run overwrites written extents and its flush changes no metadata.
-// Blocks have 4 KiB; numbers are little-endian.
-//
-//	block 0   header, first copy      ┐ written and synced one after the
-//	block 1   header, second copy     ┘ other: one is always whole
-//	half 0    runs, each at a block boundary
-//	half 1    runs
-//
-//	header    "oncelog journal\0", version u32, half that is first u32,
-//	          write number of the header u64, session u64, bytes of a half u64,
-//	          sequence of the first run u64, chain before it u64,
-//	          number of runs u64 (rescue file only), store 16 B, owners (rescue
-//	          file only, see Owner), zeros,
-//	          at 4088 xxhash64 of the 4088 bytes before it
-//	run       header 64 B, frame headers 72 B each, the bytes of the frames in
-//	          the same order, xxhash64 of all of it u64, zeros to the boundary
-//	run head  "oncerun1", session u64, sequence u64, chain u64 (the xxhash64
-//	          that ends the run before), size u64 (without the zeros), position
-//	          in the file u64, frames u32, number of earlier runs in flight u32,
-//	          xxhash64 of these 56 bytes
-//	frame     topic 16 B, partition u32, kind u8, zeros 3 B, segment u64,
-//	          position u64, length u64, first offset u64, next offset u64,
-//	          CRC u32, zeros u32
+// It has two copies of its header, which are written and synced one after the other, so that one is
+// always whole. Two halves with runs follow. docs/internals/file-formats.md describes the bytes.
 //
 // A run counts if session, sequence, chain and position are the expected ones, which those of
 // an earlier session or an earlier pass over a half never are. Runs fill one half, then the
