@@ -39,4 +39,8 @@
 // A deposed leader cannot record its uploads, which become orphans, and it confirms its lead between
 // listing and deleting. A history that has restore points counts as a store even without a claim, as in a
 // mirror. Its holds are unknown, so its copies delete none of the segments that they have inherited.
+//
+// A restore's hold of its point lapses, because an abandoned restore must not keep removed records for ever, and a
+// restore that loses the hold only has to start again. Its hold of segments never lapses, because its directory may be
+// complete.
 package tier

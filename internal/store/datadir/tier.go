@@ -16,6 +16,9 @@ const TierProperty = "tier.store"
 
 // BehindProperty has the last identity of whose restore points the store may have lost records, or AnyHistory if the
 // manifest had lost its identity then. A store that still has that identity begins a new history.
+//
+// A repair sets it, unless it gets everything back from the bucket. It is a property and not a file, because the
+// manifest already reaches backups and all nodes of a new cluster.
 const (
 	BehindProperty = "tier.behind"
 	AnyHistory     = "any"

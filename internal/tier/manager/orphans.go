@@ -15,6 +15,9 @@ import (
 // An orphan is a segment in the bucket that the table does not have. Its upload may have failed, or the table may
 // have lost it, and nothing shows which. So it is retired only if a recorded decision has removed its records, or
 // if segments of the table have the same ones.
+//
+// Recording each upload before it begins would not help, because a state topic that has lost its end would then show a
+// finished upload as failed.
 
 // fate is what happens to an orphan.
 type fate int

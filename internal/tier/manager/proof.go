@@ -25,6 +25,9 @@ import (
 //
 // If a leader uses a copy of the bucket that has all segments, the other nodes refuse their bucket after its
 // first upload, and keep their segments.
+//
+// The proof costs one more listing for each segment, claim and restore point. At startup, a copy of the bucket that
+// has all segments cannot be distinguished from the original.
 
 // shows reports whether a listing has a claim, or the claim of a later leader or a copy that has replaced it.
 func shows(claims []tier.Claim, c *tier.Claim) bool {

@@ -12,6 +12,10 @@ import (
 // Such a leader uploads to an empty mount point or an old copy, puts its claim there, and releases the segments.
 // That bucket then passes admit. So a node looks for older objects itself, before it removes a segment that such a
 // leader has released, and before it claims the bucket as the next leader.
+//
+// Removing nothing under such a leader would be safer, but a long upgrade would then fill the disks. A wrong bucket
+// still passes if it has all segments that the node has removed, because the leader uploads the others again and puts
+// a current claim.
 
 // checkUnproved returns ErrOwner if the last claim of a cluster was put without the proof, and the bucket lacks what
 // this node has relied on before.

@@ -33,11 +33,24 @@ import (
 // compaction. In a single store nothing shows whether the disk ever had that end. The store has most likely lost
 // nothing, so it stays in its history, and keeps only that point. It does the same if a compacted log has shrunk and
 // begun a new leader epoch, because that is all that a repair by an earlier release leaves, but a power loss can too.
+//
+// The check uses the ends that the logs had before clients could append. A doubt does not begin a new history, because
+// an ordinary upgrade can raise it.
+//
+// Three kinds of points have no token: those of earlier releases, those of a disk that refuses even its reserve, and
+// the last one of a leader. The latter two are written anyway, because they matter most. Only this check protects
+// their records since the last token, which are those of one interval.
+//
+// The check can miss a loss in a cluster whose disks were set back by less than that interval. That happens if clients
+// write beyond the lost offsets and delete them, and the leader changes, all before the cluster reaches its bucket.
+// The newest point may then expire with the last copy of the lost records.
 
 // errDoubt reports that the store cannot show whether it has had all of a point.
 var errDoubt = errors.New("the store may have lost records of a restore point")
 
 // markOf returns the part of a token that is in the name of its point.
+// The claim with the token is put before the point, so a point that arrives late or cannot be read needs no rule of
+// its own.
 func markOf(token tier.ID) uint32 { return uint32(token >> 32) }
 
 // check returns tier.ErrBehind if the store must leave its history.
@@ -224,6 +237,10 @@ const followsMax = 100
 
 // predecessors returns point.Follows for the first point of a history. If in doubt it returns nothing, which only makes
 // a restore ask for the store.
+//
+// It recognizes a predecessor by comparing the store with that history's newest point, unless the new history began
+// with a loss. A note from the restore would not be enough, because a moved directory, a backup and a detached node
+// continue a store too.
 func (w *Writer) predecessors(ctx context.Context, b bucket.Bucket) []string {
 	owner, _ := w.o.Table.Owner() // after an error it has no ancestors
 	for _, history := range slices.Backward(owner.Ancestors) {

@@ -27,6 +27,9 @@ type overdueSet struct {
 // Needs implements tier.Points. A point may need a segment if its state topic ends before the retirement. The last point of
 // a store that writes no more would hold all later segments for ever, and so would an overdue point. Their own
 // tables therefore decide. It is safe for concurrent use.
+//
+// A fixed delay could not replace this check, because the newest point of a store whose uploads fail can be of any
+// age.
 func (w *Writer) Needs(ctx context.Context, s tier.Session) (func(tier.Entry) bool, error) {
 	writing := w.writing.Load() // first: a point that is finished afterwards is listed
 	var newest Name
