@@ -242,6 +242,9 @@ func (p *Partition) dueLocked(delay time.Duration) int64 {
 
 // AfterAbort says what becomes of a kept record if a transaction still has it, and aborts: it is rejected, or
 // released with a delay.
+//
+// An abort normally releases its records at once, which would bypass the backoff of a pool. It therefore returns the
+// lock of a pool's job to the worker instead. That is not stored, because a restart ends the attempt anyway.
 func (p *Partition) AfterAbort(h Held, delay time.Duration, reject bool) {
 	p.adjust(func() { p.window.AfterAbort(h, p.dueLocked(delay), reject) })
 }

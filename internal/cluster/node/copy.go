@@ -233,6 +233,7 @@ func (k *keeper) copyStore(index uint64) {
 }
 
 // heal repairs the damaged partitions. The others stay readable.
+// Unlike a copy, it does not move the applied index, so two nodes with different damage can heal each other.
 func (k *keeper) heal(damaged []oncelog.TopicPartition) {
 	what := fmt.Sprintf("the damaged partition %s", damaged[0])
 	if len(damaged) > 1 {

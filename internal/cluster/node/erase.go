@@ -46,6 +46,9 @@ func (w *removalWatch) look(n *Node, o *opening) {
 
 // erasureTimes divides the time within which the store promises to erase a record. A removal waits for the interval
 // until an erasure begins, and that erasure waits for a member that is down until it has been absent for long.
+//
+// With the default of 15 s, a longer restart during a deletion therefore makes that member copy what it has missed.
+// Waiting for minutes in every cluster would keep deleted records on the running nodes for that long.
 func (l *loop) erasureTimes() (interval, absence time.Duration) {
 	promised := l.o.Store.ErasureTime - eraseMargin
 	absence = max(eraseInterval, min(promised/2, eraseAbsenceMax))

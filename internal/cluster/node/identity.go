@@ -190,6 +190,11 @@ func (l *loop) takeOffer() {
 //
 // That is safe because a majority without this node has the entries up to the snapshot. As after the loss of old
 // entries, the log then takes new ones, and the store applies none before it has been copied.
+//
+// The rule ignores why the copy has failed, so a new reason cannot become a new hang. The node could instead send the
+// goal of its copy to the leader, as a proof that this entry is committed. That would not help a node without space
+// for the copy, a node that has lost its goal, or a leader of an earlier release. The cost is that a detach before the
+// end of the copy cannot guarantee whole transactions.
 func (l *loop) unblockLeader() {
 	s := l.Status()
 	leader, _ := s.Member(s.Leader)

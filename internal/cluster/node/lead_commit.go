@@ -8,6 +8,7 @@ import "time"
 //
 // A cluster that is merely slow looks the same for a while. So each node reports twice its longest recent wait as its
 // patience, and a leader waits for the greatest patience of all. The lead then moves only until that is long enough.
+// The cost is one election for each doubling in a cluster whose commits take longer than commitTimeout.
 const (
 	// patienceAfterCommit is how long a node keeps its patience after a commit has shown that the cluster is slow.
 	patienceAfterCommit = time.Hour

@@ -60,6 +60,7 @@ func (l *loop) warnOfSoleDamage() {
 }
 
 // canStandIn reports whether a member could lead at once, whatever damage it has.
+// A node with damage may lead if no other node can, because one partition would otherwise stop all of them.
 func (l *loop) canStandIn(m protocol.Member) bool {
 	g := l.replicaOf(m)
 	return l.leads() && m.Node != l.o.Node && m.Voter && g != nil && g.State == StateFollower && l.wasCaughtUp(m.Replica)

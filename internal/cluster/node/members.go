@@ -88,6 +88,9 @@ func (l *loop) knowsVoters(m protocol.Member) bool {
 // It works from greetings, which nodes send five times a second with their state, membership, indexes and
 // free space. Only a greeting from the recorded address can replace a replica. A leader that is removed
 // hands over first, because with two voters the other could miss the commit and never be elected.
+//
+// The status and the trimming of the log use the same greetings, so there is one protocol, and each node can report on
+// all others.
 func (l *loop) adjustMembers() {
 	members := l.state.Members
 	for _, m := range members.List {

@@ -14,6 +14,7 @@ import (
 
 // commitDelay is how long an append that has only the commit index waits for the next one, which
 // then replaces it. That halves the messages of a busy leader.
+// The cost is that a follower can show a record that much later.
 const commitDelay = 2 * time.Millisecond
 
 // outbox is what the loop remembers of messages between two turns.

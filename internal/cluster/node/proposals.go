@@ -35,7 +35,8 @@ const proposedBytesMax = 1 << 20
 const (
 	commitTimeout = 10 * time.Second
 	// copyCommitTimeout applies while a voter copies. The majority may need that voter, whose copy may
-	// need this store, which sends none before its proposal is committed. As a follower's it does.
+	// need this store, which sends none before its proposal is committed. Reopening the store
+	// as a follower breaks that cycle.
 	copyCommitTimeout = time.Second
 )
 
@@ -86,6 +87,7 @@ func (l *loop) propose() error {
 
 // attachProposals puts the data of new proposals into their entries, which the messages share. Raft would
 // have copied data that it was given.
+// The cost is that only the transport's queue limits the bytes of the first transmission.
 func (l *loop) attachProposals(entries []*pb.Entry) {
 	ps := &l.proposals
 	for i, p := range ps.detached {

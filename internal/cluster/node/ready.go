@@ -217,6 +217,8 @@ func (s storage) Entries(lo, hi, bytesMax uint64) ([]*pb.Entry, error) {
 }
 
 // discard gives up a damaged entry and all before it, and reports whether that is safe.
+// The node keeps its replica id. A copy can replace committed entries, whereas a leader that gave up its id could
+// leave a lagging node without any majority.
 func (l *loop) discard(damage *raftlog.EntryError) bool {
 	if damage.Index > l.commit {
 		return false

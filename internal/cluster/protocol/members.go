@@ -27,6 +27,7 @@ type Member struct {
 
 // Members is the replicated state of the cluster itself. Every change of it is an entry that has
 // the whole new value. A value is not changed once it is shared.
+// Raft's snapshot and oncelog.node therefore hold the same value, with the addresses and the feature level.
 type Members struct {
 	Index uint64   `json:"index"` // of the entry that made this value; 0: the members are unknown
 	List  []Member `json:"list"`  // ordered by Node
