@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestHeapFloor_Size has the values of docs/reference/limits.md.
+// TestHeapFloor_Size checks the floor for several cores and memory limits.
 func TestHeapFloor_Size(t *testing.T) {
 	for _, c := range []struct {
 		limit int64
