@@ -17,6 +17,8 @@
 //     recovery may refuse a segment until no reader has it mapped.
 //   - Without FIEMAP, recovery assumes that a sync has failed, and replaces the cached pages that it writes.
 //   - Without posix_fadvise, recovery replaces pages with direct writes.
+//   - Without all of FIEMAP, posix_fadvise and O_DIRECT, recovery can neither find nor replace stale pages. The
+//     file system must then be mounted again after a failed sync.
 //   - Without sync_file_range, the next sync writes everything at once.
 //   - Without a syncfs that reports errors, files are synced one by one.
 //   - Without SEEK_HOLE, recovery reads the unused space of segments too.
