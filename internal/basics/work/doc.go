@@ -13,6 +13,6 @@
 // runs the same work as a real store, in a reproducible order.
 //
 // With Options.Manual, a caller that would wait for a job runs the queues itself, and gets ErrNoSpace if they make no
-// progress. Most tasks run at every call of RunDue, because a simulation may never move its clock. Only the liveness
+// progress. Most tasks run at every call of RunDue, because a simulation may never move its clock. The liveness
 // test covers the sleeping and the timers.
 package work

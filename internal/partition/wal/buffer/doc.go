@@ -28,8 +28,8 @@
 // The file has a header and slots of equal size. A slot has two copies of its header, a published
 // word, the batches, and a descriptor for each batch. docs/internals/file-formats.md describes the bytes.
 //
-// Put copies a batch, then writes its
-// descriptor, then stores the published word: count and bytes in one, so that
+// Put copies a batch, then writes its descriptor, then stores the published
+// word. That word has both the count and the bytes of the batches, so that
 // they cannot disagree. The word is believed within one boot of the machine. After
 // a power loss any page may be older than any other, and some may be of an earlier
 // use of the slot: there a batch counts if its own checksum is right, its
