@@ -13,7 +13,7 @@ import (
 )
 
 // A client handles only some codes in the response of an API, and gives up after the others. The
-// functions here return the code after which it does the right thing.
+// next functions return the code after which it does the right thing.
 
 // fetchStorageError is the first version of Fetch in which clients know StorageError.
 const fetchStorageError = 6

@@ -54,26 +54,6 @@ type news struct {
 	next      chan struct{} // closed when there is newer
 }
 
-// checkCluster checks the options of a cluster against the others.
-func (o *Options) checkCluster() error {
-	bad := func(text string) error { return fmt.Errorf("%w: %s", oncelog.ErrInvalidOptions, text) }
-	switch c := o.Cluster; {
-	case len(o.Rack) > rackBytesMax || !persisted.ValidText(o.Rack):
-		return bad(fmt.Sprintf("Rack is not UTF-8, or has more than %d bytes", rackBytesMax))
-	case c == nil:
-		return nil
-	case o.VirtualBrokers > 1:
-		return bad("VirtualBrokers is above 1, and clients of a cluster see its real nodes")
-	case *o.NodeID != int(c.Node):
-		return bad("NodeID differs from Cluster.Node: leave it out")
-	case !reflect.ValueOf(c.Store).IsZero():
-		return bad("Cluster.Store is set: the options of the store are in Store")
-	}
-	return (*member.Options)(o.Cluster).Validate()
-}
-
-const rackBytesMax = 255
-
 // join opens the node of a cluster, and starts the watcher.
 func (b *Broker) join(dir string) error {
 	b.topology.cluster = new(clusterNode)
@@ -103,6 +83,15 @@ func (b *Broker) join(dir string) error {
 	return nil
 }
 
+// Node returns the node of a broker with Options.Cluster, and otherwise nil. Close of the broker
+// closes it.
+func (b *Broker) Node() *cluster.Node {
+	if b.cluster == nil {
+		return nil
+	}
+	return (*cluster.Node)(b.cluster.member)
+}
+
 // blankRole returns the role of a node that has not opened its store yet. It does not know the
 // stored users and rules.
 func (b *Broker) blankRole() (*role, error) {
@@ -119,15 +108,6 @@ func (b *Broker) blankRole() (*role, error) {
 	b.follow(b.stopping, r)
 	r.finish()
 	return r, nil
-}
-
-// Node returns the node of a broker with Options.Cluster, and otherwise nil. Close of the broker
-// closes it.
-func (b *Broker) Node() *cluster.Node {
-	if b.cluster == nil {
-		return nil
-	}
-	return (*cluster.Node)(b.cluster.member)
 }
 
 // Times of the watcher.
@@ -355,3 +335,23 @@ func (k *clustered) reportBlockedAppend() {
 		k.node.ReportStall()
 	}
 }
+
+// checkCluster checks the options of a cluster against the others.
+func (o *Options) checkCluster() error {
+	bad := func(text string) error { return fmt.Errorf("%w: %s", oncelog.ErrInvalidOptions, text) }
+	switch c := o.Cluster; {
+	case len(o.Rack) > rackBytesMax || !persisted.ValidText(o.Rack):
+		return bad(fmt.Sprintf("Rack is not UTF-8, or has more than %d bytes", rackBytesMax))
+	case c == nil:
+		return nil
+	case o.VirtualBrokers > 1:
+		return bad("VirtualBrokers is above 1, and clients of a cluster see its real nodes")
+	case *o.NodeID != int(c.Node):
+		return bad("NodeID differs from Cluster.Node: leave it out")
+	case !reflect.ValueOf(c.Store).IsZero():
+		return bad("Cluster.Store is set: the options of the store are in Store")
+	}
+	return (*member.Options)(o.Cluster).Validate()
+}
+
+const rackBytesMax = 255

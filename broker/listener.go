@@ -219,16 +219,15 @@ func closeAll(all []*listener) error {
 	return errors.Join(errs...)
 }
 
-// attributeNames are the short names of attributes that RFC 2253 has. Others are written as
-// numbers.
-var attributeNames = map[string]string{
-	"2.5.4.3": "CN", "2.5.4.7": "L", "2.5.4.8": "ST", "2.5.4.10": "O", "2.5.4.11": "OU", "2.5.4.6": "C", "2.5.4.9": "STREET",
-	"0.9.2342.19200300.100.1.25": "DC", "0.9.2342.19200300.100.1.1": "UID",
-}
-
-type attribute struct {
-	Type  asn1.ObjectIdentifier
-	Value asn1.RawValue
+// userOf returns the user that has a verified certificate.
+func (o *Listener) userOf(cert *x509.Certificate) (user string, err error) {
+	user = subjectOf(cert)
+	if o.UserOf != nil && len(o.SASL) == 0 {
+		if user, err = o.UserOf(user); err != nil {
+			return "", fmt.Errorf("%w: %w", errMalformed, err)
+		}
+	}
+	return "User:" + user, nil
 }
 
 // subjectOf returns the subject of a certificate as Kafka writes it in the name of a user, such as
@@ -254,6 +253,18 @@ func subjectOf(cert *x509.Certificate) string {
 	return strings.Join(parts, ",")
 }
 
+// attributeNames are the short names of attributes that RFC 2253 has. Others are written as
+// numbers.
+var attributeNames = map[string]string{
+	"2.5.4.3": "CN", "2.5.4.7": "L", "2.5.4.8": "ST", "2.5.4.10": "O", "2.5.4.11": "OU", "2.5.4.6": "C", "2.5.4.9": "STREET",
+	"0.9.2342.19200300.100.1.25": "DC", "0.9.2342.19200300.100.1.1": "UID",
+}
+
+type attribute struct {
+	Type  asn1.ObjectIdentifier
+	Value asn1.RawValue
+}
+
 func (a *attribute) String() string {
 	name := attributeNames[a.Type.String()]
 	var text string
@@ -269,15 +280,4 @@ func (a *attribute) String() string {
 		b.WriteRune(r)
 	}
 	return name + "=" + b.String()
-}
-
-// userOf returns the user that has a verified certificate.
-func (o *Listener) userOf(cert *x509.Certificate) (user string, err error) {
-	user = subjectOf(cert)
-	if o.UserOf != nil && len(o.SASL) == 0 {
-		if user, err = o.UserOf(user); err != nil {
-			return "", fmt.Errorf("%w: %w", errMalformed, err)
-		}
-	}
-	return "User:" + user, nil
 }
