@@ -155,6 +155,20 @@ func (c *Catalog) alterLocked(ctx context.Context, name string, config TopicConf
 // InDoubt reports whether a crash may bring back a topic that Topics did not have before the call.
 func (c *Catalog) InDoubt() bool { return c.inDoubt.Load() }
 
+// configure runs a change that gives a topic a configuration, and writes BootFile if the topic
+// needs it. If that fails, the change holds, and a crash may count as a power loss.
+func (c *Catalog) configure(ctx context.Context, config TopicConfig, do func() error) error {
+	return c.change(ctx, func() error {
+		if err := do(); err != nil || config.Durability != log.DurabilityOS {
+			return err
+		}
+		if err := c.boot.update(c.manifest); err != nil {
+			c.event(Event{Kind: storage.EventMaintenanceFailed, File: filepath.Join(c.dir, BootFile), Err: err})
+		}
+		return nil
+	})
+}
+
 // change runs a change of topics or partitions with changeMu held. If ctx ends before it is
 // done, for example because the device hangs, the change continues in the background, other
 // changes wait for it, and the error is an ErrOutcomeUnknown that wraps the one of ctx.
@@ -199,6 +213,20 @@ func (c *Catalog) changeable() error {
 		return log.ErrReadOnly
 	}
 	return c.resolveDoubt()
+}
+
+// tryResolveDoubt resolves a change that is in doubt, and finishes a deletion that was. A
+// failure is reported, and tried again at the next tick.
+func (c *Catalog) tryResolveDoubt() {
+	if !c.inDoubt.Load() || !c.changeMu.TryLock() {
+		return
+	}
+	defer c.changeMu.Unlock()
+	if err := c.changeable(); err != nil {
+		c.failed(topic.Partition{}, "manifest", err)
+		return
+	}
+	_ = c.finishDeletions("") // reports errors as events
 }
 
 // A change of the manifest is validated by the method that was called, and then applied by apply,
@@ -349,20 +377,6 @@ func (c *Catalog) resolveDoubt() error {
 	return nil
 }
 
-// tryResolveDoubt resolves a change that is in doubt, and finishes a deletion that was. A
-// failure is reported, and tried again at the next tick.
-func (c *Catalog) tryResolveDoubt() {
-	if !c.inDoubt.Load() || !c.changeMu.TryLock() {
-		return
-	}
-	defer c.changeMu.Unlock()
-	if err := c.changeable(); err != nil {
-		c.failed(topic.Partition{}, "manifest", err)
-		return
-	}
-	_ = c.finishDeletions("") // reports errors as events
-}
-
 // refuse takes partitions out of service until Reopen, because recovery might use another
 // level of durability than theirs, and not find what they would acknowledge. Their logs are
 // frozen and have nothing in memory.
@@ -412,18 +426,4 @@ func (c *Catalog) failedOf(name string) error {
 		}
 	}
 	return nil
-}
-
-// configure runs a change that gives a topic a configuration, and writes BootFile if the topic
-// needs it. If that fails, the change holds, and a crash may count as a power loss.
-func (c *Catalog) configure(ctx context.Context, config TopicConfig, do func() error) error {
-	return c.change(ctx, func() error {
-		if err := do(); err != nil || config.Durability != log.DurabilityOS {
-			return err
-		}
-		if err := c.boot.update(c.manifest); err != nil {
-			c.event(Event{Kind: storage.EventMaintenanceFailed, File: filepath.Join(c.dir, BootFile), Err: err})
-		}
-		return nil
-	})
 }

@@ -40,16 +40,6 @@ const (
 	tickIdle = time.Second
 )
 
-// backlogLimit returns the backlog of all partitions below which appends are throttled to stay. It is the amount at
-// which the kernel would start large writes of its own. A much lower one would throttle short bursts.
-func backlogLimit() int64 {
-	const least, usual = 512 << 20, 2 << 30
-	if threshold, known := vfs.DirtyThreshold(); known {
-		return max(threshold, least)
-	}
-	return usual
-}
-
 // seen is what maintenance last saw of one log.
 type seen struct {
 	bytes    int64     // appended before its last checkpoint
@@ -180,4 +170,14 @@ func (c *Catalog) failed(tp topic.Partition, what string, err error) {
 		return
 	}
 	c.event(Event{Kind: storage.EventMaintenanceFailed, Partition: tp, File: what, Err: err})
+}
+
+// backlogLimit returns the backlog of all partitions below which appends are throttled to stay. It is the amount at
+// which the kernel would start large writes of its own. A much lower one would throttle short bursts.
+func backlogLimit() int64 {
+	const least, usual = 512 << 20, 2 << 30
+	if threshold, known := vfs.DirtyThreshold(); known {
+		return max(threshold, least)
+	}
+	return usual
 }

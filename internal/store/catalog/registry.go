@@ -52,21 +52,6 @@ func (r *registry) Partition(tp topic.Partition) (*log.Log, error) {
 	return p.log, nil
 }
 
-// lookUp returns a partition without taking a lock.
-func (r *registry) lookUp(tp topic.Partition) (*partition, error) {
-	if invariant.Enabled {
-		r.lookups.Add(1)
-	}
-	p := r.partitionMap.find(tp)
-	switch {
-	case r.closed.Load():
-		return nil, log.ErrClosed
-	case p == nil:
-		return nil, fmt.Errorf("%w: %s", ErrUnknownPartition, tp)
-	}
-	return p, nil
-}
-
 // Lookups returns how often Partition was called. It only counts with the build tag
 // invariants.
 func (r *registry) Lookups() int64 { return r.lookups.Load() }
@@ -97,36 +82,6 @@ func (r *registry) Total(name string) int {
 	return int(r.topics[name].Partitions)
 }
 
-// all returns the partitions, in order.
-func (r *registry) all() []*partition {
-	r.mu.RLock()
-	defer r.mu.RUnlock()
-	return r.allLocked()
-}
-
-func (r *registry) allLocked() []*partition {
-	list := make([]*partition, 0, len(r.partitions))
-	for _, p := range r.partitions {
-		list = append(list, p)
-	}
-	slices.SortFunc(list, func(a, b *partition) int { return a.Compare(b.Partition) })
-	return list
-}
-
-// serving returns the partitions that take appends. A failed one gets no maintenance until it
-// is reopened.
-func (r *registry) serving() []*partition {
-	r.mu.RLock()
-	defer r.mu.RUnlock()
-	list := make([]*partition, 0, len(r.partitions))
-	for _, p := range r.partitions {
-		if p.log != nil && p.log.Failed() == nil {
-			list = append(list, p)
-		}
-	}
-	return list
-}
-
 // Each calls do for every partition, in order, with its log or the error with which it was
 // refused.
 func (r *registry) Each(do func(tp topic.Partition, l *log.Log, err error)) {
@@ -146,37 +101,6 @@ func (r *registry) IsRefusal(err error) bool {
 	}
 	r.mu.RUnlock()
 	return slices.ContainsFunc(refusals, func(refusal error) bool { return errors.Is(err, refusal) })
-}
-
-// current reports whether p has not been replaced or deleted.
-func (r *registry) current(p *partition) bool {
-	r.mu.RLock()
-	defer r.mu.RUnlock()
-	return r.partitions[p.Partition] == p
-}
-
-// byKey returns the partition with a key, or nil.
-func (r *registry) byKey(key wal.Key) *partition {
-	r.mu.RLock()
-	defer r.mu.RUnlock()
-	name := r.names[key.Topic]
-	if name == "" && len(r.names) < len(r.topics) { // old topics of Kafka have no id
-		for _, t := range r.topics {
-			if datadir.WALTopicID(t.Name, t.ID) == key.Topic {
-				name = t.Name
-			}
-		}
-	}
-	if list := r.partitionMap.of(name); key.Partition >= 0 && int(key.Partition) < len(list) {
-		return list[key.Partition]
-	}
-	return nil
-}
-
-func (r *registry) keyOf(tp topic.Partition) wal.Key {
-	r.mu.RLock()
-	defer r.mu.RUnlock()
-	return wal.Key{Topic: datadir.WALTopicID(tp.Topic, r.topics[tp.Topic].ID), Partition: tp.Index}
 }
 
 // Topics returns all topics, by name.
@@ -242,6 +166,82 @@ func (r *registry) TopicName(id checkpoint.TopicID) string {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return r.names[id]
+}
+
+// lookUp returns a partition without taking a lock.
+func (r *registry) lookUp(tp topic.Partition) (*partition, error) {
+	if invariant.Enabled {
+		r.lookups.Add(1)
+	}
+	p := r.partitionMap.find(tp)
+	switch {
+	case r.closed.Load():
+		return nil, log.ErrClosed
+	case p == nil:
+		return nil, fmt.Errorf("%w: %s", ErrUnknownPartition, tp)
+	}
+	return p, nil
+}
+
+// all returns the partitions, in order.
+func (r *registry) all() []*partition {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return r.allLocked()
+}
+
+func (r *registry) allLocked() []*partition {
+	list := make([]*partition, 0, len(r.partitions))
+	for _, p := range r.partitions {
+		list = append(list, p)
+	}
+	slices.SortFunc(list, func(a, b *partition) int { return a.Compare(b.Partition) })
+	return list
+}
+
+// serving returns the partitions that take appends. A failed one gets no maintenance until it
+// is reopened.
+func (r *registry) serving() []*partition {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	list := make([]*partition, 0, len(r.partitions))
+	for _, p := range r.partitions {
+		if p.log != nil && p.log.Failed() == nil {
+			list = append(list, p)
+		}
+	}
+	return list
+}
+
+// current reports whether p has not been replaced or deleted.
+func (r *registry) current(p *partition) bool {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return r.partitions[p.Partition] == p
+}
+
+// byKey returns the partition with a key, or nil.
+func (r *registry) byKey(key wal.Key) *partition {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	name := r.names[key.Topic]
+	if name == "" && len(r.names) < len(r.topics) { // old topics of Kafka have no id
+		for _, t := range r.topics {
+			if datadir.WALTopicID(t.Name, t.ID) == key.Topic {
+				name = t.Name
+			}
+		}
+	}
+	if list := r.partitionMap.of(name); key.Partition >= 0 && int(key.Partition) < len(list) {
+		return list[key.Partition]
+	}
+	return nil
+}
+
+func (r *registry) keyOf(tp topic.Partition) wal.Key {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return wal.Key{Topic: datadir.WALTopicID(tp.Topic, r.topics[tp.Topic].ID), Partition: tp.Index}
 }
 
 func (r *registry) infoLocked(t datadir.Topic) TopicInfo {

@@ -66,16 +66,6 @@ const (
 // metadataBytes is the free space that a file system may need to create any file at all.
 const metadataBytes = 512 << 10
 
-// rootBytes estimates the space for a new copy of each file at the root that lists topics or partitions, and for the
-// longer names that the directories of a deleted topic get.
-func rootBytes(m *datadir.Manifest) (n int64) {
-	const namesOfPartition, otherBytesOfPartition, bytesOfTopic = 6, 300, 1024
-	for _, t := range m.Topics {
-		n += bytesOfTopic + int64(t.Partitions)*int64(namesOfPartition*len(t.Name)+otherBytesOfPartition)
-	}
-	return n
-}
-
 func newReserve(o *Options, logs *log.Workers) *reserve {
 	size := min(max(o.JournalBytes/2, reserveBytesMin), reserveBytesMax)
 	file := vfs.Reserved{FS: o.Log.FS, Path: filepath.Join(o.Dir, parkedReserveFile)}
@@ -121,6 +111,16 @@ func (r *reserve) fit(m *datadir.Manifest) {
 	if wasWhole && r.held < r.size && r.make() != nil {
 		r.room.RunOut()
 	}
+}
+
+// rootBytes estimates the space for a new copy of each file at the root that lists topics or partitions, and for the
+// longer names that the directories of a deleted topic get.
+func rootBytes(m *datadir.Manifest) (n int64) {
+	const namesOfPartition, otherBytesOfPartition, bytesOfTopic = 6, 300, 1024
+	for _, t := range m.Topics {
+		n += bytesOfTopic + int64(t.Partitions)*int64(namesOfPartition*len(t.Name)+otherBytesOfPartition)
+	}
+	return n
 }
 
 // withReserve returns the file system for files that are needed to free space: if they find
