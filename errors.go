@@ -189,7 +189,8 @@ var errPartlySent = errors.New("oncelog: only the first records were sent, and t
 //   - After ClassRetriable, repeat the call. Examples are txn.ErrConcurrent, txn.ErrUnavailable, ErrNoSpace and
 //     ErrUnstable.
 //   - After ClassAbortable, call Abort, and then begin a new transaction. Examples are ErrAbortNeeded and
-//     ErrLockExpired.
+//     ErrLockExpired. An abort does not move a Reader back, so also call Reader.ToCommitted. Otherwise the next
+//     commit skips the input of the aborted transaction.
 //   - After ClassFatal, create a new producer or correct the program. Examples are txn.ErrProducerFenced and
 //     ErrTxnEnded.
 //   - After ClassUnknown, the call may have succeeded. For example, the context of Commit ended after the

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/topic"
@@ -15,6 +16,7 @@ import (
 	"github.com/oncelog/oncelog/internal/store/statetopic"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/txn"
 )
 
 // Groups has the offsets that consumer groups committed, as Kafka's records in
@@ -169,6 +171,58 @@ func (g *Groups) Fetch(ctx context.Context, dst []OffsetCommitted, group string,
 		return dst, err
 	}
 	return g.offsets.Fetch(ctx, dst, group, partitions, offsets.FetchOptions{RequireStable: stable})
+}
+
+// unstableError is an ErrUnstable that names the transactional ids whose transactions have the pending offsets.
+type unstableError struct {
+	ids []string // empty if they are not known, or have just ended
+}
+
+func (e *unstableError) Error() string {
+	if len(e.ids) == 0 {
+		return ErrUnstable.Error()
+	}
+	return fmt.Sprintf("%v of the transactional id %q; wait until it ends, or abort it by creating a producer with that id", ErrUnstable, e.ids[0])
+}
+
+func (e *unstableError) Unwrap() error { return ErrUnstable }
+
+// explain returns the error of a result of Fetch with its group and partition, and with the transactions that cause it.
+func (g *Groups) explain(ctx context.Context, group string, c OffsetCommitted) error {
+	err := c.Err
+	if err == nil {
+		return nil
+	}
+	if errors.Is(err, ErrUnstable) {
+		err = &unstableError{ids: g.pendingIDs(ctx, group, c.Partition)}
+	}
+	return fmt.Errorf("group %q, %s: %w", group, c.Partition, err)
+}
+
+// pendingIDs returns the transactional ids that have a pending offset of a group in a partition, as far as it can find
+// them within a second.
+func (g *Groups) pendingIDs(ctx context.Context, group string, tp TopicPartition) (ids []string) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	s := g.store
+	if l, err := s.catalog.Partition(s.Transactions().OffsetsPartition(group)); err == nil {
+		_ = l.Await(ctx, l.Frontiers().LogEnd, DurabilityDefault) // Describe shows only durable offsets.
+	}
+	d, _ := g.Describe(ctx, group) // The caller has an error to return already.
+	var producers []int64
+	for _, pending := range d.Pending {
+		if pending.Partition == tp {
+			producers = append(producers, pending.ProducerID)
+		}
+	}
+	if len(producers) == 0 {
+		return nil
+	}
+	incomplete := []txn.State{txn.Ongoing, txn.PrepareCommit, txn.PrepareAbort}
+	for _, t := range s.Transactions().List(txn.Filter{ProducerIDs: producers, States: incomplete}) {
+		ids = append(ids, t.TransactionalID)
+	}
+	return ids
 }
 
 // FetchAll appends all offsets that a group has committed, ordered by partition. Errors: the

@@ -1,11 +1,9 @@
 package oncelog
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -48,10 +46,7 @@ func (a attempt) hasJustTimedOut() bool {
 	return a.ctx.Err() == context.DeadlineExceeded && time.Since(deadline) < poolReturnTime
 }
 
-var (
-	errInterrupted = errors.New("the pool has stopped")
-	errGoexit      = errors.New("the handler has called runtime.Goexit")
-)
+var errInterrupted = errors.New("the pool has stopped")
 
 // work processes jobs until the pool stops.
 func (w *poolWorker) work() error {
@@ -72,7 +67,7 @@ func (w *poolWorker) work() error {
 
 // connect creates the producer if there is none. That ends the last transaction of its id.
 func (w *poolWorker) connect() (err error) {
-	longest := cmp.Or(w.store.options.Transactions.TimeoutMax, 15*time.Minute)
+	longest := w.store.longestTransaction()
 	o := ProducerOptions{TransactionalID: w.id, TransactionTimeout: min(min(w.o.JobTimeout, longest)+time.Minute, longest)}
 	for w.producer == nil {
 		if w.producer, err = w.store.NewProducer(w.receiving, o); !isTemporary(err) || w.receiving.Err() != nil {
@@ -154,11 +149,7 @@ func (w *poolWorker) process(job *Delivery) error {
 
 // call runs the handler, and turns a panic into an error. That includes a panic in the methods of its error.
 func (w *poolWorker) call(a attempt) (err error) {
-	defer func() {
-		if r := recover(); r != nil {
-			err = fmt.Errorf("the handler has panicked: %v\n%s", r, debug.Stack())
-		}
-	}()
+	defer recoverInto(&err)
 	err = w.handle(a.ctx, a.job, a.job.pool.tx)
 	probe(err)
 	return err
@@ -379,14 +370,7 @@ func (j *poolJob) ended() error {
 	if j.ctx == nil || j.inTime.Load() {
 		return nil
 	}
-	if err := j.ctx.Err(); err != nil {
-		return err
-	}
-	// A call that has taken its deadline from the context may notice it before the context does.
-	if deadline, _ := j.ctx.Deadline(); time.Until(deadline) <= 0 {
-		return context.DeadlineExceeded
-	}
-	return nil
+	return contextErr(j.ctx)
 }
 
 // began returns when the attempt's handler was called.

@@ -9,6 +9,8 @@ import (
 	"iter"
 	"slices"
 	"sync/atomic"
+	"time"
+	"unsafe"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/store/consumerview"
@@ -54,7 +56,8 @@ type Reader struct {
 	polls   polls
 
 	layoutChanged <-chan struct{} // of the store's partitions when followTopic last looked; nil until then
-	unread        atomic.Int32    // partitions of the topic that EventPartitionsUnread has named
+	share         partitionShare  // of the topic's partitions that it reads
+	unfollowed    []*unfollowed   // its topics, unless it follows new partitions
 
 	guard   readerGuard
 	closed  atomic.Bool     // Close was called
@@ -80,7 +83,13 @@ type source struct {
 	index   int  // in Reader.sources
 	due     bool // it is in Reader.due
 	watched bool // its watch was started, and its index has not been received since
+	isMoved bool // it is in pipelineWorker.moved
 }
+
+// partitionShare selects the partitions of a topic for one of several readers. The zero value selects all.
+type partitionShare struct{ nth, of int }
+
+func (s partitionShare) has(index int32) bool { return s.of == 0 || int(index)%s.of == s.nth }
 
 // ReaderOptions of NewReader. Either Topic or Partitions must be set.
 type ReaderOptions struct {
@@ -96,7 +105,7 @@ type ReaderOptions struct {
 	// So if Start is set, commit all of Reader.Offsets, and not only the partitions that had records.
 	//
 	// Without this option, the reader keeps the partitions that it had when it was created. If the
-	// topic gets more, it reports EventPartitionsUnread.
+	// topic gets more, it reports EventPartitionsUnread, and so does a reader of Partitions.
 	FollowNewPartitions bool
 	// Isolation is ReadUncommitted by default, as in Kafka's clients. ReadCommitted shows a
 	// transaction completely or not at all.
@@ -105,8 +114,8 @@ type ReaderOptions struct {
 	Start Start
 	// Group makes the reader begin at the last committed offsets of the group, and at Start in
 	// partitions without one. If an ongoing transaction commits offsets there, NewReader
-	// returns ErrUnstable. Create the transactional producer first, which ends the transaction
-	// of its predecessor, or does so in Resolve if it has TwoPhase.
+	// returns ErrUnstable, and names its transactional id. Create the transactional producer first,
+	// which ends the transaction of its predecessor, or does so in Resolve if it has TwoPhase.
 	//
 	// Readers of one group do not divide its partitions among them, as Kafka's consumers do:
 	// each reads all partitions that it was given. Give them different Partitions.
@@ -119,7 +128,8 @@ type ReaderOptions struct {
 	BytesMax int
 	// ReuseRecords makes Poll use the memory of its earlier results again, so that it allocates nothing. Its records
 	// are then valid only until the next Poll, and the reader keeps the memory of eight results. Set it if you finish
-	// with the records before you poll again. Send copies a message, so a pipeline can.
+	// with the records before you poll again. Send copies a message, so a pipeline can. The reader gives large
+	// memory back after eight much smaller results, or when it has waited for a second.
 	ReuseRecords bool
 }
 
@@ -159,6 +169,10 @@ func (r *Record) Clone() *Record {
 // Errors: ErrInvalidOptions, ErrUnknownPartition, ErrUnstable, ErrClosed, the error with which a
 // partition failed to open.
 func (s *Store) NewReader(o ReaderOptions) (*Reader, error) {
+	return s.newReader(context.Background(), o, partitionShare{})
+}
+
+func (s *Store) newReader(ctx context.Context, o ReaderOptions, share partitionShare) (*Reader, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
@@ -169,10 +183,15 @@ func (s *Store) NewReader(o ReaderOptions) (*Reader, error) {
 			return nil, err
 		}
 		for _, index := range t.Partitions {
-			partitions = append(partitions, TopicPartition{Topic: o.Topic, Index: index})
+			if share.has(index) {
+				partitions = append(partitions, TopicPartition{Topic: o.Topic, Index: index})
+			}
 		}
 	}
-	r := &Reader{store: s, options: o, byName: make(map[TopicPartition]*source, len(partitions))}
+	r := &Reader{store: s, options: o, share: share, byName: make(map[TopicPartition]*source, len(partitions))}
+	if !o.FollowNewPartitions {
+		r.unfollowed = s.unfollowedOf(&o, partitions)
+	}
 	r.closing, r.cancel = context.WithCancel(context.Background())
 	for _, tp := range partitions {
 		if r.find(tp) != nil {
@@ -188,18 +207,65 @@ func (s *Store) NewReader(o ReaderOptions) (*Reader, error) {
 		}
 	}
 	if o.Group != "" && o.FollowNewPartitions && o.Start != Earliest() {
-		if err := r.startLaterPartitionsAtFirst(context.Background(), partitions); err != nil {
+		if err := r.startLaterPartitionsAtFirst(ctx, partitions); err != nil {
 			return nil, err
 		}
 	}
 	if o.Group != "" {
 		r.join(1)
-		if err := r.ToCommitted(context.Background()); err != nil {
+		if err := r.ToCommitted(ctx); err != nil {
 			r.Close()
 			return nil, err
 		}
 	}
 	return r, nil
+}
+
+// ReadTopic calls each for all committed records of a topic, in the order of their partitions' offsets. Use it to
+// build a table from a compacted topic, for example in PipelineOptions.Load. The record is valid until each returns.
+//
+// It includes every record that was committed before the call, and may include later ones. A Reader stops at the oldest
+// ongoing transaction, and hides the committed records behind it. So ReadTopic first waits for the transactions that are
+// ongoing in the topic, at worst until they time out. Do not call it while you have one there yourself, as a handler may.
+//
+// It returns the first error of each, and the errors of NewReader and Reader.Records. In a read-only store, an ongoing
+// transaction never ends, so it returns ErrReadOnly if there is one.
+func (s *Store) ReadTopic(ctx context.Context, topic string, each func(*Record) error) error {
+	r, err := s.NewReader(ReaderOptions{Topic: topic, Isolation: ReadCommitted, Reset: ResetEarliest})
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	ends := make([]int64, len(r.sources))
+	for i, src := range r.sources {
+		ends[i] = src.log.Frontiers().LogEnd
+	}
+	for i, src := range r.sources {
+		if err := s.awaitStable(ctx, src.log, ends[i]); err != nil {
+			return fmt.Errorf("wait for the ongoing transactions in %s: %w", src.TopicPartition, err)
+		}
+	}
+	for record, err := range r.Records(ctx) {
+		if err == nil {
+			err = each(record)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// awaitStable waits until the last stable offset of a log has reached end.
+func (s *Store) awaitStable(ctx context.Context, l *log.Log, end int64) error {
+	f := l.Frontiers()
+	if f.LastStable >= end {
+		return nil
+	}
+	if s.options.ReadOnly {
+		return fmt.Errorf("%w, and a transaction was ongoing at offset %d when it was opened; open it again later, or use a Reader", ErrReadOnly, f.LastStable)
+	}
+	return s.closedCause(l.Partition(), l, l.Wait(ctx, log.FrontierLastStable, end))
 }
 
 // join keeps the offsets of the group from expiring while the reader is open, even if there is
@@ -283,7 +349,8 @@ func (r *Reader) Poll(ctx context.Context, limit int) ([]Record, error) {
 }
 
 // Records iterates over the records that exist when the loop begins. It may also return some that are
-// appended meanwhile, but it ends even if appends never do. An error ends the iteration.
+// appended meanwhile, but it ends even if appends never do. An error ends the iteration. At ReadCommitted it ends at
+// the oldest ongoing transaction, even if committed records follow, so use Store.ReadTopic to build a table.
 //
 // Each record, with its key, value and headers, is valid only until the next one is read, because the
 // reader uses its memory again. Use Record.Clone or Poll to keep records. Scan is faster.
@@ -561,6 +628,7 @@ type polls struct {
 	reused [nextLoans]pollResult // the last results, with ReuseRecords
 	newest uint                  // index in reused
 	count  int                   // of the records in the last result
+	timer  *time.Timer           // of idle; nil until that needs it
 }
 
 // begin returns an empty result for up to limit records.
@@ -574,6 +642,7 @@ func (p *polls) begin(limit int, reuse bool) *pollResult {
 	result.isReused = true
 	result.records = result.records[:0]
 	result.block = result.block[:0]
+	result.need = result.bytes()
 	return result
 }
 
@@ -582,7 +651,46 @@ func (p *polls) end(result *pollResult) []Record {
 	records := result.records
 	p.count = len(records)
 	p.owned = pollResult{}
+	if result.isReused {
+		result.noteNeed()
+		p.shrink()
+	}
 	return records
+}
+
+// keptPollBytes is the memory that a reused result may always keep.
+const keptPollBytes = 256 << 10
+
+// shrink drops the memory that is much more than any of the last results has needed. Records that the program still
+// has stay intact.
+func (p *polls) shrink() {
+	need := 0
+	for i := range p.reused {
+		need = max(need, p.reused[i].need)
+	}
+	p.dropAbove(max(keptPollBytes, 4*need))
+}
+
+func (p *polls) dropAbove(limit int) {
+	for i := range p.reused {
+		if p.reused[i].bytes() > limit {
+			p.reused[i] = pollResult{}
+		}
+	}
+}
+
+// idle returns a channel that tells a waiting reader when to drop its large results, or nil if it has none.
+func (p *polls) idle() <-chan time.Time {
+	for i := range p.reused {
+		if p.reused[i].bytes() > keptPollBytes {
+			if p.timer == nil {
+				p.timer = time.NewTimer(time.Second)
+			}
+			p.timer.Reset(time.Second)
+			return p.timer.C
+		}
+	}
+	return nil
 }
 
 // pollResult has copies of records. Their keys and values share blocks of memory, because an allocation for each would
@@ -591,6 +699,22 @@ type pollResult struct {
 	records  []Record
 	block    []byte // the newest block; its length is the part that is used
 	isReused bool   // The block grows until a whole result fits.
+	need     int    // bytes that a reused result has needed; until it is complete, those that it began with
+}
+
+const recordBytes = int(unsafe.Sizeof(Record{}))
+
+// bytes returns the memory that the result keeps.
+func (p *pollResult) bytes() int { return cap(p.block) + cap(p.records)*recordBytes }
+
+// noteNeed sets need for a complete result. One that had to grow counts with all its memory, because the length of its
+// newest block omits the earlier ones.
+func (p *pollResult) noteNeed() {
+	if p.bytes() > p.need {
+		p.need = p.bytes()
+	} else {
+		p.need = len(p.block) + len(p.records)*recordBytes
+	}
 }
 
 // Limits of the blocks that belong to the caller, who may keep a block alive with a single key.

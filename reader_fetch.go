@@ -1,12 +1,14 @@
 package oncelog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"runtime"
 	"slices"
+	"sync/atomic"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/topic"
@@ -24,6 +26,7 @@ const (
 	readCopies  readMode = iota // what is there now
 	readInPlace                 // the same, for Scan
 	readWaiting                 // copies, as soon as there are any
+	readChanged                 // the same without a wait, for a store that is not read-only
 )
 
 // fetch reads on in the partitions, and reports whether there are any records. Everything that
@@ -63,7 +66,7 @@ func (r *Reader) fetchResults(ctx context.Context, mode readMode) (results []Fet
 		r.askAll()
 		results, err = r.await(ctx, o)
 	default:
-		results, err = r.fetchChanged(ctx, o)
+		results, err = r.fetchChanged(ctx, o, mode == readWaiting)
 	}
 	if err != nil {
 		return nil, false, err
@@ -177,8 +180,8 @@ func (r *Reader) ask() {
 	}
 }
 
-// fetchChanged reads the sources that are due, and waits until one has batches or an error.
-func (r *Reader) fetchChanged(ctx context.Context, o FetchOptions) ([]FetchResult, error) {
+// fetchChanged reads the sources that are due, and with waits it goes on until one has batches or an error.
+func (r *Reader) fetchChanged(ctx context.Context, o FetchOptions, waits bool) ([]FetchResult, error) {
 	o.NoBucketWait = true // a fetch that waits for the bucket would not notice the watched sources
 	for {
 		r.askDue()
@@ -188,7 +191,8 @@ func (r *Reader) fetchChanged(ctx context.Context, o FetchOptions) ([]FetchResul
 		}
 		r.refuseOutdated(results)
 		found := slices.ContainsFunc(results, endsWait)
-		if r.watchIdle(results, found); found {
+		r.watchIdle(results, found)
+		if found || !waits {
 			return results, nil
 		}
 		pending := pendingOf(results)
@@ -202,6 +206,8 @@ func (r *Reader) fetchChanged(ctx context.Context, o FetchOptions) ([]FetchResul
 		case index := <-r.watches.changed:
 			r.markChanged(index)
 		case <-pending:
+		case <-r.polls.idle():
+			r.polls.dropAbove(keptPollBytes)
 		case <-r.layoutChanged:
 			if err := r.followTopic(ctx); err != nil {
 				return nil, err
@@ -409,7 +415,7 @@ func (r *Reader) closeView() {
 	}
 }
 
-// The next functions keep a reader of a Topic up to date with that topic's partitions. Each fetch compares one channel
+// The next functions keep a reader up to date with the partitions of its topics. Each fetch compares one channel
 // to find out whether the store's partitions have changed, and a waiting fetch also waits for that channel.
 
 // newSource returns a source that is not yet one of the reader's.
@@ -428,9 +434,6 @@ func (r *Reader) addSource(s *source) {
 
 // followTopic adopts or reports the partitions that the reader's topic has gained. The caller holds the guard.
 func (r *Reader) followTopic(ctx context.Context) error {
-	if r.options.Topic == "" {
-		return nil
-	}
 	view := r.view()
 	layout := view.catalog.LayoutChanged() // It is read first, so that no later change is missed.
 	if layout == r.layoutChanged {
@@ -449,7 +452,13 @@ func (r *Reader) followTopic(ctx context.Context) error {
 
 // presentSources returns the sources that the reader would have after followTopic, without changing it.
 func (r *Reader) presentSources(ctx context.Context, view *Store) ([]*source, error) {
-	if r.options.Topic == "" || view.catalog.LayoutChanged() == r.layoutChanged {
+	if view.catalog.LayoutChanged() == r.layoutChanged {
+		return r.sources, nil
+	}
+	if !r.options.FollowNewPartitions {
+		for _, t := range r.unfollowed {
+			r.reportUnread(view, t)
+		}
 		return r.sources, nil
 	}
 	t, _ := view.catalog.Topic(r.options.Topic)
@@ -458,6 +467,9 @@ func (r *Reader) presentSources(ctx context.Context, view *Store) ([]*source, er
 	}
 	var sources, added []*source
 	for _, index := range t.Partitions {
+		if !r.share.has(index) {
+			continue
+		}
 		tp := TopicPartition{Topic: t.Name, Index: index}
 		s := r.find(tp)
 		if s == nil {
@@ -467,26 +479,50 @@ func (r *Reader) presentSources(ctx context.Context, view *Store) ([]*source, er
 		}
 		sources = append(sources, s)
 	}
-	if !r.options.FollowNewPartitions {
-		r.reportUnread(added)
-		return r.sources, nil
-	}
 	if err := r.locateAdded(ctx, view, added); err != nil {
 		return nil, fmt.Errorf("read the new partitions of topic %q: %w", t.Name, err)
 	}
 	return sources, nil
 }
 
-// reportUnread emits an event for partitions that the reader does not read, unless it has reported as many before.
-func (r *Reader) reportUnread(unread []*source) {
+// unfollowed is a topic whose new partitions a reader only reports.
+type unfollowed struct {
+	name     string
+	last     int32        // the highest index of a partition when the reader was created
+	reported atomic.Int32 // the number of later partitions that EventPartitionsUnread has named
+}
+
+// unfollowedOf returns the topics of a new reader's partitions.
+func (s *Store) unfollowedOf(o *ReaderOptions, partitions []TopicPartition) (topics []*unfollowed) {
+	byName := map[string]*unfollowed{}
+	for _, tp := range partitions {
+		u := byName[tp.Topic]
+		if u == nil {
+			u = &unfollowed{name: tp.Topic}
+			byName[tp.Topic] = u
+			topics = append(topics, u)
+			if o.Topic == "" { // Other readers have the rest of its present partitions.
+				last, _ := s.catalog.Nth(tp.Topic, max(s.catalog.Width(tp.Topic)-1, 0))
+				u.last = last.Index
+			}
+		}
+		u.last = max(u.last, tp.Index)
+	}
+	return topics
+}
+
+// reportUnread emits an event for the new partitions of a topic, unless it has reported as many before.
+func (r *Reader) reportUnread(view *Store, u *unfollowed) {
+	t, _ := view.catalog.Topic(u.name)
+	known, _ := slices.BinarySearch(t.Partitions, u.last+1)
+	unread := t.Partitions[known:]
 	n := len(unread)
-	if r.unread.Swap(int32(n)) >= int32(n) {
+	if u.reported.Swap(int32(n)) >= int32(n) {
 		return
 	}
-	first, last := unread[0], unread[n-1]
 	r.store.catalog.Report(Event{
-		Kind: EventPartitionsUnread, Partition: first.TopicPartition, Group: r.options.Group,
-		From: int64(first.Index), To: int64(last.Index), Count: n,
+		Kind: EventPartitionsUnread, Partition: TopicPartition{Topic: u.name, Index: unread[0]}, Group: r.options.Group,
+		From: int64(unread[0]), To: int64(unread[n-1]), Count: n,
 	})
 }
 
@@ -507,7 +543,7 @@ func (r *Reader) locateAdded(ctx context.Context, view *Store, added []*source) 
 	}
 	committed, err := r.store.groups.Fetch(ctx, nil, r.options.Group, names, true)
 	for i, c := range committed {
-		err = errors.Join(err, c.Err)
+		err = cmp.Or(err, r.store.groups.explain(ctx, r.options.Group, c))
 		if c.Offset >= 0 && !r.store.isReplaced(added[i]) { // A read-only store can be older than the view.
 			added[i].view.Position = c.Offset
 		}

@@ -89,7 +89,7 @@ func (r *Reader) ToCommitted(ctx context.Context) error {
 		to := AtOffset(f.Offset)
 		switch {
 		case f.Err != nil:
-			return fmt.Errorf("group %q, %s: %w", r.options.Group, f.Partition, f.Err)
+			return r.store.groups.explain(ctx, r.options.Group, f)
 		case f.Offset < 0, r.store.isReplaced(r.sources[i]): // A read-only store can be older than the view.
 			to = r.sources[i].start
 		}
@@ -110,14 +110,20 @@ func (r *Reader) Offsets() []OffsetCommit {
 	view := r.unguardedView()
 	list := make([]OffsetCommit, len(r.sources))
 	for i, s := range r.sources {
-		list[i] = OffsetOf(s.TopicPartition, s.view.Position)
-		if s.view.Position != 0 && view.isReplaced(s) { // The offset 0 is right for any topic.
-			list[i].TopicID = s.topicID
-		} else if l, err := view.readable(s.TopicPartition); err == nil {
-			list[i].Offset = s.keptIn(l)
-		}
+		list[i] = s.offsetIn(view)
 	}
 	return list
+}
+
+// offsetIn returns the position of a source as an offset to commit.
+func (s *source) offsetIn(view *Store) OffsetCommit {
+	offset := OffsetOf(s.TopicPartition, s.view.Position)
+	if s.view.Position != 0 && view.isReplaced(s) { // The offset 0 is right for any topic.
+		offset.TopicID = s.topicID
+	} else if l, err := view.readable(s.TopicPartition); err == nil {
+		offset.Offset = s.keptIn(l)
+	}
+	return offset
 }
 
 // Position returns the next offset to read in a partition, which is what a consumer commits, or

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -26,6 +27,9 @@ type Txn struct {
 	lost     atomic.Pointer[error] // why it can only be aborted, or nil
 	decided  atomic.Bool           // the coordinator may have decided the outcome, and will complete it
 	left     atomic.Bool           // Abort could not wait for the gate, so the next Begin aborts it; or it was left prepared
+
+	// flight is the last wait of a pipeline's commit, which Commit has left out; nil: there is nothing to wait for.
+	flight flight
 
 	stopped   atomic.Bool // a clean stop aborts it, so its deliveries do not count
 	committed atomic.Bool // a commit has succeeded
@@ -98,6 +102,7 @@ func (p *Producer) Begin(ctx context.Context) (*Txn, error) {
 	}
 	p.txn, p.twoPhase.consumed = &Txn{producer: p}, p.twoPhase.consumed[:0]
 	p.touched.Store(false)
+	p.epoch.Store(int32(p.identity.Epoch))
 	return p.txn, nil
 }
 
@@ -112,6 +117,9 @@ func (p *Producer) Begin(ctx context.Context) (*Txn, error) {
 //
 // If f fails after it has prepared the transaction, the database may have committed, so Transact does
 // not abort. Its error then also wraps ErrPrepared, and Resolve must end the transaction.
+//
+// An abort does not move a Reader back. If you go on after an error, call Reader.ToCommitted first, or the next
+// commit skips the input of this transaction. Store.RunPipeline runs that whole loop for you.
 func (p *Producer) Transact(ctx context.Context, f func(context.Context, *Txn) error) error {
 	t, err := p.Begin(ctx)
 	if err != nil {
@@ -530,11 +538,15 @@ func (t *Txn) end(ctx context.Context, commit bool) error {
 // endOnCoordinator calls the coordinator's End. If another operation for the id is in progress, it waits for
 // that and tries again. A producer that is being closed does not wait for partitions that are
 // not available.
-func (t *Txn) endOnCoordinator(ctx context.Context, commit bool) (batch.Producer, error) {
+func (t *Txn) endOnCoordinator(ctx context.Context, commit bool) (next batch.Producer, err error) {
 	p := t.producer
 	o := txn.EndOptions{Commit: commit, TV2: true, Async: p.closed, Durability: p.o.Durability, Prepared: t.prepared}
 	for {
-		next, err := p.store.Transactions().End(ctx, p.o.TransactionalID, p.identity, o)
+		if commit && p.inPipeline {
+			next, t.flight, err = owner.Inside(p.store.transactions).EndEarly(ctx, p.o.TransactionalID, p.identity, o)
+		} else {
+			next, err = p.store.Transactions().End(ctx, p.o.TransactionalID, p.identity, o)
+		}
 		if !errors.Is(err, txn.ErrConcurrent) {
 			return next, err
 		}

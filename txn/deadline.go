@@ -142,3 +142,13 @@ func (c *Coordinator) over(d deadline, lived int64) bool {
 	c.scheduleAt(e, lived+again.Milliseconds())
 	return true
 }
+
+// HasTimedOut reports whether the coordinator has aborted the transaction that an id had with this epoch because of
+// its timeout. It knows only the last transaction that it has aborted.
+func (in inside) HasTimedOut(id string, epoch int16) bool {
+	s := in.c.shard(id)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	e := s.entries[id]
+	return e != nil && e.hasTimedOut && e.fencedEpoch == epoch
+}

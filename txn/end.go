@@ -46,6 +46,29 @@ type EndOptions struct {
 // ErrInvalidIDMapping, ErrProducerFenced, ErrInvalidState, ErrPrepared, ErrConcurrent,
 // ErrInvalidRequest, ErrUnavailable and ErrClosed.
 func (c *Coordinator) End(ctx context.Context, id string, p batch.Producer, o EndOptions) (batch.Producer, error) {
+	return c.end(ctx, id, p, o, nil)
+}
+
+// EndEarly is End without its last wait, which it returns as a function unless there is nothing to wait for. The
+// outcome is neither safe nor visible before that function has returned nil. All barriers stay, so the next
+// transaction can begin at once, and cannot survive a crash without this one.
+func (in inside) EndEarly(ctx context.Context, id string, p batch.Producer, o EndOptions) (batch.Producer, func(context.Context) error, error) {
+	var rest []position
+	next, err := in.c.end(ctx, id, p, o, &rest)
+	if len(rest) == 0 {
+		return next, nil, err
+	}
+	return next, func(ctx context.Context) error {
+		if err := in.c.wait(ctx, rest, o.Durability); err != nil {
+			return unsure(err)
+		}
+		// This wait may begin late. After the term, the records of the next leader may have taken the offsets.
+		return unsure(context.Cause(termOf(in.c.p)))
+	}, err
+}
+
+// end is End. If rest is not nil, it gets the positions of the last wait instead.
+func (c *Coordinator) end(ctx context.Context, id string, p batch.Producer, o EndOptions, rest *[]position) (batch.Producer, error) {
 	if err := c.usable(ctx, id); err != nil {
 		return none, err
 	}
@@ -66,7 +89,7 @@ func (c *Coordinator) End(ctx context.Context, id string, p batch.Producer, o En
 	if err != nil {
 		return none, undecided(err)
 	}
-	return c.conclude(ctx, id, &d, at, o)
+	return c.conclude(ctx, id, &d, at, o, rest)
 }
 
 // undecided adds ErrOutcomeUnknown to the error of a change if its record may be in the log.
@@ -78,7 +101,7 @@ func undecided(err error) error {
 }
 
 // conclude does the rest of End after the decision, and returns the next identity of the producer.
-func (c *Coordinator) conclude(ctx context.Context, id string, d *decision, at position, o EndOptions) (batch.Producer, error) {
+func (c *Coordinator) conclude(ctx context.Context, id string, d *decision, at position, o EndOptions, rest *[]position) (batch.Producer, error) {
 	if !d.log { // a repeated call: wait, because the first one may have returned before all was durable
 		return d.target.client(), c.waitState(ctx, id, o.Durability)
 	}
@@ -88,7 +111,7 @@ func (c *Coordinator) conclude(ctx context.Context, id string, d *decision, at p
 		c.counters.aborted.Add(1)
 	}
 	next := d.target.next()
-	if err := c.finish(ctx, id, at, o); err != nil {
+	if err := c.finish(ctx, id, at, o, rest); err != nil {
 		return none, err
 	}
 	return next, nil
@@ -110,7 +133,7 @@ func unsure(err error) error {
 }
 
 // finish completes a decided transaction, and waits as the options require.
-func (c *Coordinator) finish(ctx context.Context, id string, at position, o EndOptions) error {
+func (c *Coordinator) finish(ctx context.Context, id string, at position, o EndOptions, rest *[]position) error {
 	k := c.claim(id, false)
 	if k == nil { // the log was read again meanwhile, and another goroutine completes the transaction
 		return c.settled(ctx, id, o)
@@ -129,6 +152,11 @@ func (c *Coordinator) finish(ctx context.Context, id string, at position, o EndO
 	// Open can write the completion again, so that is not worth a flush of its own.
 	if last := len(k.ends) - 1; !slices.ContainsFunc(k.ends[:last], func(p position) bool { return p.log.Ordered() }) {
 		k.ends[last] = at
+	}
+	isAhead := func(p position) bool { return !hook.Reached(p.log, p.end, o.Durability) }
+	if rest != nil && slices.ContainsFunc(k.ends, isAhead) {
+		*rest = slices.Clone(k.ends)
+		return nil
 	}
 	return unsure(c.wait(ctx, k.ends, o.Durability))
 }

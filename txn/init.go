@@ -173,6 +173,9 @@ func (c *Coordinator) fence(ctx context.Context, id string, why EventKind) (posi
 		case s.inDoubt():
 			return decision{}, nil
 		}
+		e := c.shard(id).entries[id] // change holds the lock.
+		e.hasTimedOut = why == EventTimedOut
+		e.fencedEpoch = s.client().Epoch
 		return decideFence(s, !c.o.TV1, c.now()), nil
 	})
 	if err != nil || !d.log {

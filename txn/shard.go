@@ -75,6 +75,9 @@ type entry struct {
 	// stale is set if later records of the id may be lost. It begins no transaction before it has
 	// a new producer id.
 	stale bool
+	// These two describe the last transaction that fence has aborted. They are not stored.
+	hasTimedOut bool
+	fencedEpoch int16
 	// scheduled is the earliest deadline in Coordinator.deadlines; 0: none.
 	scheduled int64
 	// settled is closed when the change in progress ends; nil: no goroutine waits.

@@ -74,7 +74,7 @@ func (c *Coordinator) Resolve(ctx context.Context, id string, p batch.Producer, 
 	if err != nil {
 		return none, undecided(err)
 	}
-	return c.conclude(ctx, id, &d, at, EndOptions{Durability: log.DurabilityFsync})
+	return c.conclude(ctx, id, &d, at, EndOptions{Durability: log.DurabilityFsync}, nil)
 }
 
 // Force commits or aborts a prepared transaction, and fences its producer. It is meant for operators, when no
@@ -96,7 +96,7 @@ func (c *Coordinator) Force(ctx context.Context, id string, prepared PreparedID,
 	})
 	if err == nil {
 		o := EndOptions{Durability: log.DurabilityFsync, Async: slices.ContainsFunc(partitions, c.unavailable)}
-		_, err = c.conclude(ctx, id, &d, at, o)
+		_, err = c.conclude(ctx, id, &d, at, o, nil)
 	}
 	if err != nil {
 		return fmt.Errorf("transactional id %q: %w", id, undecided(err))

@@ -175,7 +175,7 @@ func (e *Event) whatOfStore() string {
 		if e.Count == 1 {
 			unread = fmt.Sprintf("partition %d", e.From)
 		}
-		return fmt.Sprintf("a reader of topic %q does not read its new %s; set ReaderOptions.FollowNewPartitions, or create a new reader", e.Partition.Topic, unread)
+		return fmt.Sprintf("a reader of topic %q does not read its new %s; create a new reader, or read the Topic with ReaderOptions.FollowNewPartitions", e.Partition.Topic, unread)
 	case EventCompactionBegins:
 		return fmt.Sprintf("topic %s is compacted from now on: records whose key has a newer one will be removed", e.File)
 	case EventCompacted:
