@@ -396,9 +396,9 @@ func shop(ctx context.Context) *oncelog.Store {
 	return store
 }
 
-// Consume, transform, produce, exactly once: the results and the position in the orders are
-// committed together. If the program is killed at any time and started again, it continues
-// after the last committed transaction, and no reader sees the results of an unfinished one.
+// This is the loop of Store.RunPipeline by hand, for programs that need control over its transactions. The results
+// and the position in the orders are committed together. If the program is killed at any time and started again, it
+// continues after the last committed transaction, and no reader sees the results of an unfinished one.
 func Example_exactlyOnce() {
 	ctx := context.Background()
 	store := shop(ctx)
@@ -661,15 +661,18 @@ func Example_table() {
 			table[string(r.Key)] = string(r.Value)
 		}
 	}
-	reader, err := store.NewReader(oncelog.ReaderOptions{Topic: "prices", Isolation: oncelog.ReadCommitted})
-	check(err)
-	defer reader.Close()
-	for record, err := range reader.Records(ctx) { // ends at the end of the topic
-		check(err)
+	// ReadTopic waits for ongoing transactions. A Reader would stop at the oldest one, and miss what lies behind it.
+	var next int64 // With several partitions, keep this for each, and use Reader.Seek.
+	check(store.ReadTopic(ctx, "prices", func(record *oncelog.Record) error {
 		apply(record)
-	}
+		next = record.Offset + 1
+		return nil
+	}))
 	fmt.Println("built:", table)
 
+	reader, err := store.NewReader(oncelog.ReaderOptions{Topic: "prices", Isolation: oncelog.ReadCommitted, Start: oncelog.AtOffset(next)})
+	check(err)
+	defer reader.Close()
 	set("pears", []byte("5"))
 	for record, err := range reader.Follow(ctx) { // goes on from there, and waits
 		check(err)

@@ -161,3 +161,51 @@ func TestReader_NeverClosed(t *testing.T) {
 		}
 	}
 }
+
+func TestPoll_ReuseRecordsGivesMemoryBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		ok := func(_ any, err error) {
+			t.Helper()
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		s, err := Open("data", Options{FS: NewMemFS(), Direct: true})
+		ok(s, err)
+		defer s.Close(ctx)
+		ok(nil, s.CreateTopic(ctx, "t", TopicConfig{}))
+		p, err := s.NewProducer(ctx, ProducerOptions{})
+		ok(p, err)
+		r, err := s.NewReader(ReaderOptions{Topic: "t", ReuseRecords: true})
+		ok(r, err)
+		defer r.Close()
+		kept := func() (bytes int) {
+			for i := range r.polls.reused {
+				bytes += r.polls.reused[i].bytes()
+			}
+			return bytes
+		}
+		pass := func(sizes ...int) {
+			for _, size := range sizes {
+				ok(p.SendAndWait(ctx, "t", Message{Value: make([]byte, size)}))
+				ok(r.Poll(ctx, 1))
+			}
+		}
+		const large = 500 << 10
+		pass(large, 10, large, 10, 10)
+		if kept() < 2*large {
+			t.Errorf("among large results, the reader keeps only %d bytes", kept())
+		}
+		pass(slices.Repeat([]int{10}, nextLoans)...)
+		if kept() >= large {
+			t.Errorf("after small results, the reader keeps %d bytes", kept())
+		}
+		pass(large)
+		limited, cancel := context.WithTimeout(ctx, 2*time.Second)
+		defer cancel()
+		if _, err := r.Poll(limited, 1); err == nil || kept() >= large {
+			t.Errorf("after a wait with the result %v, the reader keeps %d bytes", err, kept())
+		}
+	})
+}

@@ -221,3 +221,26 @@ func TestGroups_OffsetsStayByDefault(t *testing.T) {
 		t.Errorf("after its deletion, the group would read %d records, want 1", n)
 	}
 }
+
+func TestReader_OfPartitionsReportsAddedOnes(t *testing.T) {
+	ctx := t.Context()
+	for way, read := range readingWays {
+		var events []string
+		s := newStore(t, 2, oncelog.Options{Manual: true, Events: func(e oncelog.Event) {
+			if e.Kind == oncelog.EventPartitionsUnread {
+				events = append(events, e.String())
+			}
+		}})
+		r := openReader(t, s, oncelog.ReaderOptions{Partitions: []oncelog.TopicPartition{partition(0)}})
+		for _, partitions := range []int{2, 4, 4} {
+			if partitions > len(must(s.Topic("t")).Partitions) {
+				succeed(t, s.AddPartitions(ctx, "t", partitions))
+			}
+			mustAppend(t, s, partition(0), "record")
+			read(ctx, r)
+		}
+		if len(events) != 1 || !strings.Contains(events[0], "partitions 2 to 3") {
+			t.Errorf("%s: the events are %q", way, events)
+		}
+	}
+}

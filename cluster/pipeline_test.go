@@ -1,0 +1,74 @@
+package cluster_test
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/cluster"
+)
+
+// TestLead_Pipeline: the lead moves in the middle of a pipeline that numbers its bills, and the next leader continues
+// with the right number.
+func TestLead_Pipeline(t *testing.T) {
+	t.Parallel()
+	var orders []string
+	for i := range 300 {
+		orders = append(orders, strconv.Itoa(i))
+	}
+	disks := []oncelog.FS{shop(t.Context(), orders...), nil, nil}
+	peers, listeners := freeAddresses(3)
+	var nodes []*cluster.Node
+	for i := range int32(3) {
+		nodes = append(nodes, open(t, cluster.Options{Node: i, Peers: peers, Listener: listeners[i], Store: oncelog.Options{FS: disks[i]}}))
+	}
+	until(t, "all are in sync", func() bool { return nodes[0].Status().AllInSync() && nodes[0].Status().Tolerates == 1 })
+	ctx, stop := context.WithCancel(t.Context())
+	var leads sync.WaitGroup
+	defer leads.Wait()
+	defer stop()
+	var wasStuck atomic.Bool
+	stuck, results := make(chan int32, 1), make(chan []string, len(nodes))
+	for i, node := range nodes {
+		leads.Go(func() {
+			var bills []string
+			err := node.Lead(ctx, func(ctx context.Context, store *oncelog.Store) error {
+				load := func(ctx context.Context) error {
+					bills = nil
+					return store.ReadTopic(ctx, "bills", func(bill *oncelog.Record) error {
+						bills = append(bills, string(bill.Value))
+						return nil
+					})
+				}
+				o := oncelog.PipelineOptions{Group: "billing", Topic: "orders", StopAtEnd: true, Load: load}
+				err := store.RunPipeline(ctx, o, func(ctx context.Context, order *oncelog.Record, out *oncelog.Output) error {
+					if order.Offset == 200 && !wasStuck.Swap(true) {
+						stuck <- int32(i)
+						<-ctx.Done()
+					}
+					number := strconv.Itoa(len(bills))
+					bills = append(bills, number)
+					return out.Send("bills", oncelog.Message{Value: []byte(number)})
+				})
+				return errors.Join(err, load(ctx))
+			})
+			if err == nil {
+				results <- bills
+			} else if ctx.Err() == nil {
+				t.Errorf("Lead returns %v", err)
+				results <- nil
+			}
+		})
+	}
+	leader := <-stuck
+	// On a busy machine an election may move the lead first.
+	until(t, "the lead has moved", func() bool { return len(results) > 0 || nodes[leader].Transfer(t.Context(), (leader+1)%3) == nil })
+	if bills := <-results; !slices.Equal(bills, orders) {
+		t.Errorf("the bills are %q", bills)
+	}
+}
