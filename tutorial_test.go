@@ -12,13 +12,42 @@ import (
 )
 
 // TestLibraryTutorial builds the program of the library tutorial, runs the commands of that page
-// and compares their output. The function in the README is compiled with the program.
+// and compares their output. The loop by hand of the guide is compiled with the program.
 func TestLibraryTutorial(t *testing.T) {
 	sample.Slow(t)
 	const page = "docs/getting-started/library.md"
-	const readmeHead = "package main\n\nimport (\n\t\"context\"\n\n\t\"github.com/oncelog/oncelog\"\n)\n\n"
+	const loopHead = "package main\n\nimport (\n\t\"context\"\n\n\t\"github.com/oncelog/oncelog\"\n)\n\n"
 	dir := t.TempDir()
-	runPage(t, page, filepath.Join(dir, "billing"), 3, saveFirstGoBlock(t, "README.md", readmeHead, filepath.Join(dir, "readme.go")))
+	loop := saveGoBlock(t, pipelineGuide, 2, loopHead, filepath.Join(dir, "loop.go"))
+	runPage(t, page, filepath.Join(dir, "billing"), 3, loop)
+}
+
+const pipelineGuide = "docs/how-to/pipelines.md"
+
+// TestReadmeProgram runs the program of the README twice. Each run places one order.
+func TestReadmeProgram(t *testing.T) {
+	sample.Slow(t)
+	dir := t.TempDir()
+	program := filepath.Join(dir, "readme")
+	build(t, program, saveGoBlock(t, "README.md", 0, "", filepath.Join(dir, "main.go")))
+	for runs := 1; runs <= 2; runs++ {
+		cmd := exec.CommandContext(t.Context(), program)
+		cmd.Dir = dir
+		if got, err := cmd.CombinedOutput(); err != nil || string(got) != strings.Repeat("bill for apples\n", runs) {
+			t.Fatalf("run %d prints\n%s(%v)", runs, got, err)
+		}
+	}
+}
+
+// TestPipelineGuide checks that the guide shows the code of the example with state.
+func TestPipelineGuide(t *testing.T) {
+	example, err := os.ReadFile("example_pipeline_test.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if block := goBlock(t, pipelineGuide, 1); !strings.Contains(string(example), block) {
+		t.Errorf("example_pipeline_test.go lacks this code of %s:\n%s", pipelineGuide, block)
+	}
 }
 
 // TestLogTutorial does the same for a log without a store.
@@ -49,11 +78,7 @@ func TestQueueGuide(t *testing.T) {
 // of which there must be at least so many, in the directory of the program.
 func runPage(t *testing.T, page, program string, commands int, files ...string) {
 	dir := filepath.Dir(program)
-	files = append(files, saveFirstGoBlock(t, page, "", filepath.Join(dir, "main.go")))
-	build := exec.CommandContext(t.Context(), "go", append([]string{"build", "-o", program}, files...)...)
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	build(t, program, append(files, saveGoBlock(t, page, 0, "", filepath.Join(dir, "main.go")))...)
 	steps, err := tutorial.Steps(page)
 	if err != nil || len(steps) < commands {
 		t.Fatalf("%s has %d commands: %v", page, len(steps), err)
@@ -67,14 +92,28 @@ func runPage(t *testing.T, page, program string, commands int, files ...string) 
 	}
 }
 
-// saveFirstGoBlock writes head and the first Go code of a page to a file, and returns its name.
-func saveFirstGoBlock(t *testing.T, page, head, file string) string {
+func build(t *testing.T, program string, files ...string) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), "go", append([]string{"build", "-o", program}, files...)...)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+}
+
+// goBlock returns the nth Go code of a page, counted from 0.
+func goBlock(t *testing.T, page string, nth int) string {
 	t.Helper()
 	blocks, err := tutorial.Blocks(page, "go")
-	if err != nil || len(blocks) == 0 {
-		t.Fatalf("%s has no Go code: %v", page, err)
+	if err != nil || len(blocks) <= nth {
+		t.Fatalf("%s has %d blocks of Go code: %v", page, len(blocks), err)
 	}
-	if err := os.WriteFile(file, []byte(head+blocks[0]), 0o644); err != nil {
+	return blocks[nth]
+}
+
+// saveGoBlock writes head and the nth Go code of a page to a file, and returns its name.
+func saveGoBlock(t *testing.T, page string, nth int, head, file string) string {
+	t.Helper()
+	if err := os.WriteFile(file, []byte(head+goBlock(t, page, nth)), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	return file

@@ -12,34 +12,10 @@ import (
 
 // billing makes one bill of each order, until ctx ends or something fails. It knows of no cluster.
 func billing(ctx context.Context, store *oncelog.Store) error {
-	producer, err := store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "billing"})
-	if err != nil {
-		return err
-	}
-	defer producer.Close(context.WithoutCancel(ctx))
-	orders, err := store.NewReader(oncelog.ReaderOptions{Topic: "orders", FollowNewPartitions: true, Group: "billing", Isolation: oncelog.ReadCommitted})
-	if err != nil {
-		return err
-	}
-	defer orders.Close()
-
-	for {
-		some, err := orders.Poll(ctx, 1)
-		if err != nil {
-			return err
-		}
-		err = producer.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error {
-			for _, order := range some {
-				if _, err := tx.Send(ctx, "bills", oncelog.Message{Key: order.Key, Value: order.Value}); err != nil {
-					return err
-				}
-			}
-			return tx.SendOffsets(ctx, "billing", orders.Offsets()...)
+	return store.RunPipeline(ctx, oncelog.PipelineOptions{Group: "billing", Topic: "orders"},
+		func(ctx context.Context, order *oncelog.Record, out *oncelog.Output) error {
+			return out.Send("bills", oncelog.Message{Key: order.Key, Value: order.Value})
 		})
-		if err != nil {
-			return err
-		}
-	}
 }
 
 // A pipeline on three nodes, which are usually three processes. The first one brings a plain store

@@ -38,6 +38,38 @@ func until(t *testing.T, what string, holds func() bool) {
 	}
 }
 
+// billingByHand is billing with one transaction for each order.
+func billingByHand(ctx context.Context, store *oncelog.Store) error {
+	producer, err := store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "billing"})
+	if err != nil {
+		return err
+	}
+	defer producer.Close(context.WithoutCancel(ctx))
+	orders, err := store.NewReader(oncelog.ReaderOptions{Topic: "orders", FollowNewPartitions: true, Group: "billing", Isolation: oncelog.ReadCommitted})
+	if err != nil {
+		return err
+	}
+	defer orders.Close()
+
+	for {
+		some, err := orders.Poll(ctx, 1)
+		if err != nil {
+			return err
+		}
+		err = producer.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error {
+			for _, order := range some {
+				if _, err := tx.Send(ctx, "bills", oncelog.Message{Key: order.Key, Value: order.Value}); err != nil {
+					return err
+				}
+			}
+			return tx.SendOffsets(ctx, "billing", orders.Offsets()...)
+		})
+		if err != nil {
+			return err
+		}
+	}
+}
+
 // TestLead_ExactlyOnce: the lead moves and a leader stops while the pipeline runs, over TLS.
 func TestLead_ExactlyOnce(t *testing.T) {
 	t.Parallel()
@@ -54,7 +86,7 @@ func TestLead_ExactlyOnce(t *testing.T) {
 	until(t, "all are in sync", func() bool { return nodes[0].Status().AllInSync() && nodes[0].Status().Tolerates == 1 })
 	ended := make(chan error, 3)
 	for _, node := range nodes {
-		go func() { ended <- node.Lead(t.Context(), billing) }()
+		go func() { ended <- node.Lead(t.Context(), billingByHand) }()
 	}
 	until(t, "the lead has moved", func() bool { return nodes[0].Transfer(t.Context(), 2) == nil })
 	if err := nodes[2].Close(t.Context()); err != nil {
