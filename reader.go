@@ -679,7 +679,7 @@ func (p *polls) dropAbove(limit int) {
 	}
 }
 
-// idle returns a channel that tells a waiting reader when to drop its large results, or nil if it has none.
+// idle returns a channel that fires when a waiting reader should drop its large results, or nil if it has none.
 func (p *polls) idle() <-chan time.Time {
 	for i := range p.reused {
 		if p.reused[i].bytes() > keptPollBytes {
