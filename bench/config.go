@@ -112,6 +112,8 @@ type Config struct {
 	Groups      int     `json:"groups,omitempty"`       // offsets: groups, which commit for all partitions; 0: 1
 
 	// A pipeline has records of 100 bytes, and RecordsPerBatch in each transaction, which is 500 unless it is set.
+	// It also measures Store.RunPipeline, which chooses the size of its transactions. There, RecordsPerBatch applies to
+	// the input, and Writers is the number of workers, up to 1,000.
 
 	// Compaction has records of 100 bytes, 100 in a batch, and 3 rounds, unless they are set.
 	Records int `json:"records,omitempty"` // compaction: of the changelog; 0: 10 million

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -19,15 +20,17 @@ const rawFileBytes = 64 << 20
 type cyclicFile struct {
 	name  string
 	state FileState // Written, or Fresh: preallocated, and created again for each round
+	size  int64     // 0: rawFileBytes
 	file  *os.File
 	pos   int64
 }
 
 func (c *cyclicFile) open(context.Context) (err error) {
+	c.size = cmp.Or(c.size, rawFileBytes)
 	if c.state == Fresh {
-		c.file, err = makeFile(c.name, rawFileBytes)
+		c.file, err = makeFile(c.name, c.size)
 	} else {
-		c.file, err = writtenFile(c.name, rawFileBytes)
+		c.file, err = writtenFile(c.name, c.size)
 	}
 	c.pos = 0
 	return err
@@ -45,7 +48,7 @@ func (c *cyclicFile) reset(ctx context.Context) (bool, error) {
 
 // write writes b after the last write, or at the start if the file is full.
 func (c *cyclicFile) write(b []byte) error {
-	if c.pos+int64(len(b)) > rawFileBytes {
+	if c.pos+int64(len(b)) > c.size {
 		c.pos = 0
 	}
 	_, err := c.file.WriteAt(b, c.pos)

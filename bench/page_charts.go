@@ -10,7 +10,7 @@ import (
 )
 
 // ownSides are the names of oncelog in results.
-var ownSides = []string{"engine", "oncelog"}
+var ownSides = []string{"engine", "oncelog", runSide}
 
 // sideTexts are the names of sides as a page shows them.
 var sideTexts = map[string]string{
@@ -22,6 +22,7 @@ var sideTexts = map[string]string{
 	"raw write":        "bare write",
 	rawDriveSide:       "bare drive",
 	rawPipelineSide:    "bare pipeline",
+	rawRunSide:         "bare overlapped pipeline",
 }
 
 func sideText(side string) string { return cmp.Or(sideTexts[side], side) }
@@ -53,14 +54,18 @@ func describe(name string, c *Config) string {
 	if level == levelMemory { // beside others at that level
 		level = "os"
 	}
+	work, count := cmp.Or(workloadTexts[c.Workload], string(c.Workload)), max(c.Writers, 1)
 	workers, batch := "writer", "batch"
-	switch c.Workload {
-	case Read, Aborted:
+	switch {
+	case c.Workload == Read || c.Workload == Aborted:
 		workers = "reader"
-	case Pipeline:
+	case strings.HasPrefix(name, runWork+"/"):
+		work, count = runSide, min(count, runWorkersMax)
+		workers, batch = "worker", "input batch"
+	case c.Workload == Pipeline:
 		workers, batch = "loop", "transaction"
 	}
-	words := []string{fmt.Sprintf("%s with %s durability", cmp.Or(workloadTexts[c.Workload], string(c.Workload)), level), counted(max(c.Writers, 1), workers)}
+	words := []string{fmt.Sprintf("%s with %s durability", work, level), counted(count, workers)}
 	add := func(when bool, text string) {
 		if when {
 			words = append(words, text)

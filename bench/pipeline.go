@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"strings"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
@@ -23,16 +24,45 @@ func pipelineTrials(s *scale) (trials []trial) {
 	for _, level := range []string{"os", "fsync"} {
 		trials = append(trials, trial{
 			config: Config{Workload: Pipeline, Level: level, Bytes: s.sustained},
-			goals: []goal{{id: pipelineGroup + "/" + level, what: "transactions of 500 × 100 B, " + level + " durability",
-				metric: MetricRecords, reference: rawPipelineSide, bound: atLeast(0.6)}},
+			goals: []goal{
+				{id: pipelineGroup + "/" + level, what: "transactions of 500 × 100 B, " + level + " durability",
+					metric: MetricRecords, reference: rawPipelineSide, bound: atLeast(0.6)},
+				{id: pipelineGroup + "/run/" + level, what: "RunPipeline, 100 B records, " + level + " durability",
+					metric: MetricRecords, engine: runSide, reference: rawRunSide, bound: atLeast(0.6)},
+			},
 		})
 	}
 	return trials
 }
 
-// pipelineSides returns the loop of the engine, and a reference that does the same without a store. An operation is
+// pipeline measures the loop by hand and RunPipeline in alternating rounds. Without goals, the rows compare each with
+// its limit, and RunPipeline with the loop.
+func (r *Report) pipeline(ctx context.Context, c *Config, dir string, goals []goal) error {
+	loop, run := c.loopSides(dir), c.runSides(dir)
+	if goals == nil {
+		goals = ratiosOf(string(Pipeline), MetricRecords, loop[0].name, loop[1:]...)
+		goals = append(goals, ratiosOf(runWork, MetricRecords, runSide, run[1:]...)...)
+		goals = append(goals, goal{id: runWork + "/multiple", what: "RunPipeline, compared with the loop by hand",
+			metric: MetricRecords, engine: runSide, reference: loop[0].name, baseline: "the loop by hand", bound: bound{none: true}})
+	}
+	return r.runRounds(ctx, c, goals, append(loop, run...)...)
+}
+
+// runSides returns RunPipeline in a store of its own, and then its limit, which repeats each of its rounds.
+func (c *Config) runSides(dir string) []namedSide {
+	params := runWork + strings.TrimPrefix(c.name(), string(Pipeline))
+	run := &pipelineRun{engine: newEngine(c, filepath.Join(dir, "run"))}
+	sides := []namedSide{{name: runSide, params: params, metric: MetricRecords, side: run}}
+	if !c.Limits {
+		return sides
+	}
+	limit := newRawRun(c, filepath.Join(dir, "raw-run"), &run.last)
+	return append(sides, namedSide{name: rawRunSide, params: params, metric: MetricRecords, side: limit})
+}
+
+// loopSides returns the loop of the engine, and a reference that does the same without a store. An operation is
 // a transaction, and its bytes are those of the values.
-func (c *Config) pipelineSides(dir string) []namedSide {
+func (c *Config) loopSides(dir string) []namedSide {
 	side := func(name, stage string, j job) namedSide {
 		t := newTurns(c, stage, j)
 		t.measured = func() func(*sample) {
@@ -48,11 +78,14 @@ func (c *Config) pipelineSides(dir string) []namedSide {
 	return append(sides, side(rawPipelineSide, rawPipelineSide, &rawPipeline{rawJob: rawJob{sink: file}, config: c}))
 }
 
-// pipelineInput returns the batches of the input. Each has the records of one transaction.
+// inputBatches returns the number of batches in the input of the loop.
+func (c *Config) inputBatches() int { return int(max(min(c.Bytes, inputBytesMax)/c.batchBytes(), 1)) }
+
+// pipelineInput returns the batches of the input. Each has the records of one transaction of the loop.
 func (c *Config) pipelineInput() (input []batch.Batch, err error) {
 	var b batch.Builder
 	value := valueOf(c.RecordBytes)
-	for range max(min(c.Bytes, inputBytesMax)/c.batchBytes(), 1) {
+	for range c.inputBatches() {
 		b.Reset(nil, batch.Plain)
 		for range c.RecordsPerBatch {
 			b.Add(1, nil, value)
@@ -84,11 +117,12 @@ func (p *pipeline) open(ctx context.Context) error {
 	if err := p.engine.open(ctx); err != nil {
 		return err
 	}
-	if err := p.fill(ctx); err != nil {
+	c, store := p.engine.config, p.engine.store
+	if err := c.fillInput(ctx, store, 1, c.inputBatches()); err != nil {
 		return err
 	}
-	store := p.engine.store
-	for i := range p.engine.config.Writers {
+	p.end = int64(c.inputBatches() * c.RecordsPerBatch)
+	for i := range c.Writers {
 		producer, err := store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: fmt.Sprintf("bench-%d", i)})
 		if err != nil {
 			return err
@@ -104,22 +138,21 @@ func (p *pipeline) open(ctx context.Context) error {
 	return nil
 }
 
-// fill writes the input.
-func (p *pipeline) fill(ctx context.Context) error {
-	c, store := p.engine.config, p.engine.store
+// fillInput creates the input topic, and appends so many batches to each of its partitions.
+func (c *Config) fillInput(ctx context.Context, store *oncelog.Store, partitions, batches int) error {
 	input, err := c.pipelineInput()
 	if err != nil {
 		return err
 	}
-	if err := store.CreateTopic(ctx, inputTopic, oncelog.TopicConfig{}); err != nil {
+	if err := store.CreateTopic(ctx, inputTopic, oncelog.TopicConfig{Partitions: partitions}); err != nil {
 		return err
 	}
-	for _, b := range input {
-		if _, err := store.Append(ctx, oncelog.TopicPartition{Topic: inputTopic}, b, oncelog.AppendOptions{NoWait: true}); err != nil {
+	for n := range partitions * batches {
+		to := oncelog.TopicPartition{Topic: inputTopic, Index: int32(n / batches)}
+		if _, err := store.Append(ctx, to, input[n%len(input)], oncelog.AppendOptions{NoWait: true}); err != nil {
 			return err
 		}
 	}
-	p.end = int64(len(input) * c.RecordsPerBatch)
 	return store.Sync(ctx)
 }
 

@@ -14,6 +14,7 @@ var limitTexts = map[string]string{
 	"raw group commit":      "a program that does only a group commit to one file",
 	rawDriveSide:            "a program that only writes and flushes large blocks, eight at a time",
 	rawPipelineSide:         "a program that only checks, decodes, encodes and writes the same batches",
+	rawRunSide:              "a program that only checks, decodes, encodes and writes the same transactions, with the same overlap",
 	"scan and rewrite":      rewriteText,
 	"cold scan and rewrite": rewriteText,
 }

@@ -50,7 +50,7 @@ func (r *Report) run(ctx context.Context, w *Workspace, c *Config, goals []goal)
 	case Txn:
 		return r.compete(ctx, c, goals, c.txnSides(dir))
 	case Pipeline:
-		return r.compete(ctx, c, goals, c.pipelineSides(dir))
+		return r.pipeline(ctx, c, dir, goals)
 	case Offsets:
 		return r.compete(ctx, c, goals, c.offsetsSides(dir))
 	case Aborted:
@@ -190,8 +190,12 @@ func (c Config) Estimate() Estimate {
 		e.Disk += 2 * int64(c.Producers) * c.batchBytes()
 	case Limits:
 		sides = limitsSides
-	case Txn, Pipeline: // the records of coordinators are not deleted between rounds
-		e.Disk += int64(c.Rounds+1) * (c.Bytes/c.transactionBytes() + 1) * int64(transactionRecords+c.Partitions*participantBytes)
+	case Txn:
+		e.Disk += c.coordinatorBytes()
+	case Pipeline: // The loop and RunPipeline have a store each, and their limits only one file.
+		stores := 2 * (3*c.Bytes + 2*c.SegmentBytes + storeBytes)
+		e.Disk = stores + inputBytesMax + c.runInputBytes() + 2*rawFileBytes + c.coordinatorBytes()
+		sides = 2 * sides
 	case Offsets:
 		e.Disk += int64(c.Rounds+1) * c.Bytes
 	case Recovery:
@@ -212,6 +216,11 @@ func (c Config) Estimate() Estimate {
 		e.Time += atRate(c.Bytes) / 2 // it is removed
 	}
 	return e
+}
+
+// coordinatorBytes returns the size of the records of coordinators, which are not deleted between rounds.
+func (c *Config) coordinatorBytes() int64 {
+	return int64(c.Rounds+1) * (c.Bytes/c.transactionBytes() + 1) * int64(transactionRecords+c.Partitions*participantBytes)
 }
 
 // Bytes in the log for each transaction, and for each of its partitions, including the

@@ -12,6 +12,9 @@ import (
 // suiteRow lays out a line of a suite in at most 100 columns.
 const suiteRow = "%-58s %12s %12s %8s  %s"
 
+// runPipelineRows begins the ids of the rows of RunPipeline, which have another limit than the rest of their group.
+const runPipelineRows = "loop/run/"
+
 const shareNote = `SHARE is how close oncelog comes to this machine's LIMIT, which a minimal program measures in
 alternating rounds. Higher is better, also for times. Above 100%, oncelog was the faster one.`
 
@@ -61,12 +64,17 @@ func showGroup(w io.Writer, p bench.Promise, rows []bench.Row, goals bool) {
 	if slices.ContainsFunc(rows, func(row bench.Row) bool { return row.Bottleneck != nil }) {
 		fmt.Fprintln(w, "  "+flusherNote)
 	}
-	limitedBy := ""
+	limitedBy, runLimitedBy := "", ""
 	for i := range rows {
 		row := &rows[i]
 		what, limit, share, note := strings.TrimPrefix(row.What, p.What+": "), "", "", ""
 		if row.Share != nil {
-			limitedBy, limit, share = row.Baseline, row.Metric.Text(*row.Reference), shareText(*row.Share)
+			limit, share = row.Metric.Text(*row.Reference), shareText(*row.Share)
+			if strings.HasPrefix(row.ID, runPipelineRows) {
+				runLimitedBy = row.Baseline
+			} else {
+				limitedBy = row.Baseline
+			}
 		}
 		if row.Noisy {
 			note = "noisy"
@@ -87,6 +95,9 @@ func showGroup(w io.Writer, p bench.Promise, rows []bench.Row, goals bool) {
 	}
 	if limitedBy != "" {
 		fmt.Fprintf(w, "  The limit is %s.\n", limitedBy)
+	}
+	if runLimitedBy != "" {
+		writeWrapped(w, "  ", "The limit of RunPipeline is "+runLimitedBy+".", " ")
 	}
 }
 

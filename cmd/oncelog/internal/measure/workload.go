@@ -143,20 +143,32 @@ It writes the same bytes without an engine:
 	{
 		workload: bench.Pipeline,
 		short:    "Measure an exactly-once pipeline",
-		long: `Measure the library's loop of reading, processing and writing, as in the README.
-It polls --batch records, sends them to another topic, and commits them in one
-transaction with its position. Latency is the time of one such pass.
+		long: `Measure two ways to copy a topic exactly once with the library. They run in
+alternating rounds, and the report says how many times as fast RunPipeline is.
 
-A reference program runs in alternating rounds with the engine. It checks and
-decodes the same batches in memory, encodes them again, and writes them to one
-file. With fsync durability, it also flushes each.`,
-		more: `  oncelog bench pipeline --durability os,fsync --batch 10,100,500`,
+The loop by hand polls --batch records, sends them to another topic, and commits
+them in one transaction with its position. Latency is the time of one such pass.
+Latencies, the figures of each second and the table of a series are those of the
+loop only.
+
+Store.RunPipeline chooses the size of its transactions, so --batch sets only the
+batches of its input. It has --writers workers, at most 1000, with one partition
+of the input each. A round consists of whole calls, each over up to 128 MiB, so
+it can last longer than --length. The output is checked after each round.
+
+Each way has a reference program. It checks and decodes the same batches in
+memory, encodes them again, and writes them to one file. With fsync durability,
+it also flushes each transaction. The reference of RunPipeline has its workers
+and the average size of its transactions. It writes in the background, and goes
+on while up to four commits wait for a flush.`,
+		more: `  oncelog bench pipeline --durability os,fsync --rounds 9
+  oncelog bench pipeline --durability os,fsync --batch 10,100,500`,
 		flags: func(cmd *cobra.Command, c *bench.Config) {
 			f := cmd.Flags()
 			f.Var(ui.IntSizeFlag{Size: &c.RecordBytes}, "size", "size of a record's value (default 100)")
-			f.IntVar(&c.RecordsPerBatch, "batch", 0, "records per transaction (default 500)")
+			f.IntVar(&c.RecordsPerBatch, "batch", 0, "records per input batch, and per transaction of the loop (default 500)")
 			f.Var(ui.SizeFlag{Size: &c.SegmentBytes}, "segment", "size of a segment (default 64MiB)")
-			f.IntVar(&c.Writers, "writers", 0, "number of loops, each of which reads all of the input (default 1)")
+			f.IntVar(&c.Writers, "writers", 0, "loops, which each read all of the input, and workers of RunPipeline (default 1)")
 			durabilityFlag(cmd, c)
 		},
 	},

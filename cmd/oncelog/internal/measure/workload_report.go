@@ -116,6 +116,9 @@ func showLatency(w io.Writer, indent, name string, l *bench.Latency) {
 	}
 }
 
+// multipleRow begins the id of the row that compares RunPipeline with the loop by hand.
+const multipleRow = "pipeline/run/multiple"
+
 // rowText returns a comparison of two programs as a sentence.
 func rowText(row *bench.Row) string {
 	what := row.What
@@ -132,6 +135,9 @@ func rowText(row *bench.Row) string {
 	}
 	if row.Share != nil && *row.Share > 1 {
 		figures += ", so oncelog was the faster one"
+	}
+	if s := row.Spread; s != nil && strings.HasPrefix(row.ID, multipleRow) {
+		figures += fmt.Sprintf(", which is %.2f times as fast (%.2f to %.2f in the rounds)", s.Median, s.Min, s.Max)
 	}
 	return what + ": " + figures + "."
 }
