@@ -13,8 +13,8 @@ import (
 	"github.com/oncelog/oncelog/internal/test/tutorial"
 )
 
-// readyLine matches the parts of the broker's first line that differ from run to run.
-var readyLine = regexp.MustCompile(`serves \S+ on (\S+), ready in \S+`)
+// readyLine matches the parts of the broker's first line that differ between runs and file systems.
+var readyLine = regexp.MustCompile(`serves \S+ on (\S+), ready in \S+ Acknowledged records survive (?:power loss|.* ends with the machine or container)\.`)
 
 // TestBrokerTutorial runs the commands of the broker tutorial in a shell, and compares their
 // output. The broker gets free ports instead of those on the page.

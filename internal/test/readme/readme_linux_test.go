@@ -21,7 +21,7 @@ const (
 
 var (
 	server  = regexp.MustCompile(`^oncelog serve |/minibroker `)
-	varying = regexp.MustCompile(`serves \S+ on \S+, ready in \S+`)
+	varying = regexp.MustCompile(`serves \S+ on \S+, ready in \S+ Acknowledged records survive (?:power loss|.* ends with the machine or container)\.`)
 )
 
 // TestReadme runs every command of the README, except the block of TestReadme_GitURL.

@@ -141,6 +141,11 @@ func (s *serving) run(ctx context.Context, stdout, stderr io.Writer) error {
 	if n := recovered.Load(); n > 0 {
 		logger.Warn("recovered after an unclean stop", "partitions", n)
 	}
+	volatile := s.volatileFileSystem(dir)
+	if volatile != "" {
+		logger.Warn("the data is lost with the machine or container: to keep it, put the directory on a disk or a volume",
+			"data", dir, "file_system", volatile)
+	}
 	s.limit.log(logger)
 	logger.Info("started", "version", ui.Version(), "data", place, "listen", s.listening(b), "admin", s.admin)
 	// systemd is notified before a node serves. Otherwise, starting the first node would block until all run.
@@ -149,7 +154,7 @@ func (s *serving) run(ctx context.Context, stdout, stderr io.Writer) error {
 	}
 	if s.awaitServing(ctx, b, stdout) {
 		fmt.Fprintf(stdout, "oncelog serves %s on %s, ready in %v. Acknowledged records survive %s.\n",
-			place, s.listening(b), time.Since(began).Round(time.Millisecond), s.survived())
+			place, s.listening(b), time.Since(began).Round(time.Millisecond), s.survived(volatile))
 	}
 	stopCheck := s.checkTier(ctx, b, logger)
 	stopped := awaitEnd(ctx, b, logger)
@@ -245,10 +250,26 @@ func awaitEnd(ctx context.Context, b *broker.Broker, logger *slog.Logger) error 
 	}
 }
 
-// survived returns what acknowledged records survive.
-func (s *serving) survived() string {
+// volatileFileSystem returns the name of the directory's file system if its files end with the machine or the
+// container. Otherwise it returns "".
+func (s *serving) volatileFileSystem(dir string) string {
+	if s.memory {
+		return ""
+	}
+	place, err := cmp.Or(s.options.Store.FS, vfs.Machine()).Place(dir)
+	if err != nil || place.Kind != vfs.PlaceVolatile {
+		return ""
+	}
+	return place.Name
+}
+
+// survived returns what acknowledged records survive. volatile is the result of volatileFileSystem.
+func (s *serving) survived(volatile string) string {
 	if s.memory {
 		return "nothing: they end with the process"
+	}
+	if volatile != "" {
+		return "kill -9, but the data on " + volatile + " ends with the machine or container"
 	}
 	if s.options.Store.Durability == oncelog.DurabilityOS {
 		return "kill -9, not power loss"

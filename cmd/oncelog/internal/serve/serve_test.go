@@ -7,6 +7,7 @@ import (
 	"io"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // TestServe_StopsCleanly: the command says where it listens, serves, and leaves a directory
@@ -31,7 +33,7 @@ func TestServe_StopsCleanly(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	found := regexp.MustCompile(`^oncelog serves (\S+) on (127\.0\.0\.1:\d+), ready in .*survive power loss\.\n$`).FindStringSubmatch(line)
+	found := regexp.MustCompile(`^oncelog serves (\S+) on (127\.0\.0\.1:\d+), ready in .*survive (?:power loss|.* ends with the machine or container)\.\n$`).FindStringSubmatch(line)
 	if found == nil || found[1] != dir {
 		t.Fatalf("the first line is %q", line)
 	}
@@ -71,5 +73,42 @@ func TestServe_StopsCleanly(t *testing.T) {
 	}
 	if f, err := partition.Offsets(); err != nil || f.LogEnd != 1 {
 		t.Errorf("the partition ends at %d, %v, want 1", f.LogEnd, err)
+	}
+}
+
+// cancelingWriter ends a context when it gets a line.
+type cancelingWriter struct {
+	bytes.Buffer
+	cancel context.CancelFunc
+}
+
+func (w *cancelingWriter) Write(b []byte) (int, error) {
+	w.cancel()
+	return w.Buffer.Write(b)
+}
+
+func TestServe_PromisesOnlyWhatHolds(t *testing.T) {
+	tmpfs := vfs.Place{Kind: vfs.PlaceVolatile, Name: "tmpfs"}
+	const lost = "kill -9, but the data on tmpfs ends with the machine or container"
+	for _, c := range []struct {
+		place      vfs.Place
+		durability oncelog.Durability
+		want       string
+	}{
+		{vfs.Place{Name: "ext4"}, oncelog.DurabilityFsync, "power loss"},
+		{tmpfs, oncelog.DurabilityFsync, lost},
+		{tmpfs, oncelog.DurabilityOS, lost},
+	} {
+		fsys := oncelog.NewMemFS()
+		fsys.SetPlace(c.place)
+		store := oncelog.Options{FS: fsys, Durability: c.durability}
+		s := &serving{dir: "/data", options: broker.Options{Listen: "127.0.0.1:0", Store: store}}
+		ctx, cancel := context.WithCancel(t.Context())
+		stdout, stderr := &cancelingWriter{cancel: cancel}, &bytes.Buffer{}
+		mustSucceed(t, s.run(ctx, stdout, stderr))
+		warns := strings.Contains(stderr.String(), "file_system=tmpfs")
+		if !strings.HasSuffix(stdout.String(), " survive "+c.want+".\n") || warns != (c.place == tmpfs) {
+			t.Errorf("%s with %v durability:\n%s%s", c.place.Name, c.durability, stdout, stderr)
+		}
 	}
 }
