@@ -42,6 +42,7 @@ func NewCommand() *cobra.Command {
 			}
 			s.findLimit(os.DirFS("/"), explicitGoLimit(os.Getenv("GOMEMLIMIT")))
 			s.fit()
+			s.checkKafkaVolume(os.DirFS("/"))
 			if err := s.inherit(firstSocket); err != nil {
 				return &ui.ExitError{Code: ui.ExitFailed, Err: err}
 			}
@@ -96,6 +97,7 @@ type serving struct {
 	warnings      []string
 	redacted      string // the properties without secrets
 	memory        bool   // there is no directory
+	isDefaultDir  bool   // dir is that of --default-data, because nothing names another
 	localProfiles bool
 	limit         memoryLimit
 	log           logging
