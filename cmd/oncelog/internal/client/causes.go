@@ -1,9 +1,12 @@
 package client
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"reflect"
 	"slices"
 	"strings"
@@ -20,15 +23,22 @@ import (
 // errors of other calls need it. It returns nil for nil.
 func (f *Flags) Explain(err error) error { return f.causes.explain(err) }
 
-// causes has the error messages that brokers have sent to a command.
+// causes has the error messages that brokers have sent to a command, and its failed connections.
 type causes struct {
 	mu       sync.Mutex
 	messages map[int16][]string // by error code: the different ones of the latest response with that code
 	last     string             // the latest error after which the client library tries again
 	lastAt   time.Time
+	attempts map[string]attempt // by address: the latest attempt to connect, unless it has succeeded
 }
 
-// messagesMax limits the messages for one error code.
+// attempt is an attempt to connect that has not succeeded.
+type attempt struct {
+	err error     // nil: no attempt has got an answer
+	at  time.Time // when it began or failed
+}
+
+// messagesMax limits the messages for one error code, and the addresses in one error.
 const messagesMax = 3
 
 // observe is an Observer.
@@ -84,6 +94,53 @@ func (c *causes) retried(within time.Duration) string {
 		return ""
 	}
 	return c.last
+}
+
+// watch returns a dialer that records the attempts of another one.
+func (c *causes) watch(dial dialer) dialer {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		c.attempted(address, nil)
+		conn, err := dial(ctx, network, address)
+		switch {
+		case err == nil:
+			c.mu.Lock()
+			delete(c.attempts, address)
+			c.mu.Unlock()
+		case ctx.Err() == nil: // Otherwise the command has ended the attempt.
+			c.attempted(address, err)
+		}
+		return conn, err
+	}
+}
+
+// attempted records an attempt to connect. With a nil error, the address keeps its earlier error.
+func (c *causes) attempted(address string, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.attempts == nil {
+		c.attempts = map[string]attempt{}
+	}
+	c.attempts[address] = attempt{err: cmp.Or(err, c.attempts[address].err), at: time.Now()}
+}
+
+// unreached describes the addresses to which the attempts of the recent timeout have not connected.
+func (c *causes) unreached(timeout time.Duration) (failures []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, address := range slices.Sorted(maps.Keys(c.attempts)) {
+		a := c.attempts[address]
+		if time.Since(a.at) > timeout+dialMax || len(failures) == messagesMax {
+			continue
+		}
+		reason := "no answer"
+		if failed, isNetwork := errors.AsType[*net.OpError](a.err); isNetwork {
+			reason = failed.Err.Error() // The outer error repeats the address.
+		} else if a.err != nil {
+			reason = a.err.Error()
+		}
+		failures = append(failures, ui.InertLine(fmt.Sprintf("cannot connect to %s: %s", address, strings.TrimPrefix(reason, "connect: "))))
+	}
+	return failures
 }
 
 // EachError calls visit for every error code in a response, with its message, or with "" if it has none.

@@ -119,7 +119,7 @@ func (f *Flags) Client(more ...kgo.Opt) (*kgo.Client, error) {
 			return nil, err
 		}
 	}
-	dial := observingDialer(f.tls, append(slices.Clone(f.observers), f.causes.observe))
+	dial := f.causes.watch(observingDialer(f.tls, append(slices.Clone(f.observers), f.causes.observe)))
 	own := []kgo.Opt{kgo.Dialer(dial), kgo.ClientID(ID), kgo.MetadataMinAge(250 * time.Millisecond), kgo.MaxVersions(versions())}
 	return kgo.NewClient(slices.Concat(f.options, own, more)...)
 }
@@ -180,13 +180,17 @@ func (f *Flags) Within(ctx context.Context, do func(context.Context) error) erro
 	return f.Explain(err)
 }
 
-// TimedOut returns the error for the end of the timeout. The library repeats requests until then.
+// TimedOut returns the error for the end of the timeout. The library repeats requests until then, so the
+// error names the responses and the failed connections that were observed meanwhile.
 func (f *Flags) TimedOut() error {
-	cause := ", as on a full disk or without a leader"
+	observed := ""
 	if last := f.causes.retried(f.Timeout); last != "" {
-		cause = "; the last one was " + last
+		observed = ", or only with errors that may pass; the last one was " + last
 	}
-	return fmt.Errorf("the broker did not answer within %v (--timeout), or only with errors that may pass%s", f.Timeout, cause)
+	for _, failure := range f.causes.unreached(f.Timeout) {
+		observed += "; " + failure
+	}
+	return fmt.Errorf("the broker did not answer within %v (--timeout)%s", f.Timeout, observed)
 }
 
 // topicError returns the error of a broker about a topic, with the broker's message if there is one.

@@ -21,8 +21,11 @@ func (f *Flags) Observe(o Observer) { f.observers = append(f.observers, o) }
 
 const dialMax = 10 * time.Second
 
+// dialer opens a connection to a broker.
+type dialer = func(ctx context.Context, network, address string) (net.Conn, error)
+
 // observingDialer returns a dialer whose connections pass their responses to observers. config may be nil.
-func observingDialer(config *tls.Config, observers []Observer) func(ctx context.Context, network, address string) (net.Conn, error) {
+func observingDialer(config *tls.Config, observers []Observer) dialer {
 	plain := &net.Dialer{Timeout: dialMax}
 	dial := plain.DialContext
 	if config != nil {

@@ -2,7 +2,9 @@ package client
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -70,6 +72,25 @@ func TestExplain_PipelinedResponses(t *testing.T) {
 			"the last one was KAFKA_STORAGE_ERROR: the disk is full"
 		if got := f.TimedOut().Error(); got != timedOut {
 			t.Errorf("pieces of %d: got %s", piece, got)
+		}
+	}
+}
+
+func TestTimedOut_NamesOnlyWhatWasObserved(t *testing.T) {
+	f := &Flags{Timeout: time.Hour}
+	var refusal error
+	dial := f.causes.watch(func(context.Context, string, string) (net.Conn, error) { return nil, refusal })
+	for _, c := range []struct {
+		refusal error
+		want    string
+	}{
+		{&net.OpError{Op: "dial", Err: errors.New("connect: connection refused")}, "; cannot connect to advertised:9092: connection refused"},
+		{nil, ""},
+	} {
+		refusal = c.refusal
+		_, _ = dial(t.Context(), "tcp", "advertised:9092")
+		if got := f.TimedOut().Error(); got != "the broker did not answer within 1h0m0s (--timeout)"+c.want {
+			t.Errorf("after %v: %s", c.refusal, got)
 		}
 	}
 }
