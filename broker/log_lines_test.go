@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
@@ -104,6 +105,32 @@ func TestLog_Rules(t *testing.T) {
 	}
 	const line = `.*"added ACLs" rules=1 which="DENY User:hr from \* READ TOPIC LITERAL `
 	if got := lines.text.String(); !regexp.MustCompile(`^` + line + `a".*\n` + line + `b".*\n$`).MatchString(got) {
+		t.Errorf("the log has\n%s", got)
+	}
+}
+
+// TestLog_TopicNotCreated: the log names the setting if a client wanted a missing topic to be created.
+func TestLog_TopicNotCreated(t *testing.T) {
+	var lines writtenLines
+	b, err := broker.Start("", broker.Options{Store: oncelog.Options{Logger: slog.New(slog.NewTextHandler(&lines, nil))}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := kgo.NewClient(kgo.SeedBrokers(b.Addr()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	for topic, create := range map[string]bool{"wanted": true, "probed": false, "__consumer_offsets": true} {
+		request := kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &topic}}, AllowAutoTopicCreation: create}
+		if _, err := request.RequestWith(t.Context(), c); err != nil {
+			t.Error(err)
+		}
+	}
+	if err := b.Close(context.Background()); err != nil {
+		t.Fatal(err)
+	}
+	if got := lines.text.String(); !regexp.MustCompile(`^.*auto.create.topics.enable is false" topic=wanted\n$`).MatchString(got) {
 		t.Errorf("the log has\n%s", got)
 	}
 }

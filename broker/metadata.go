@@ -2,12 +2,15 @@ package broker
 
 import (
 	"errors"
+	"log/slog"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/clientlog"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
@@ -29,14 +32,31 @@ func metadata(c *call, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 		}
 		return resp
 	}
-	create := c.options.AutoCreateTopics && (req.AllowAutoTopicCreation || req.Version < 4) && (c.cluster == nil || c.serves())
+	asksToCreate := req.AllowAutoTopicCreation || req.Version < 4
+	create := c.options.AutoCreateTopics && asksToCreate && (c.cluster == nil || c.serves())
 	for _, t := range askedTopics(req) {
 		resp.Topics = append(resp.Topics, c.metadataOf(t, create, req.IncludeTopicAuthorizedOperations))
+		if asksToCreate && !c.options.AutoCreateTopics {
+			c.logUncreated(&resp.Topics[len(resp.Topics)-1])
+		}
 		if !c.memory.affords(&resp.Topics[len(resp.Topics)-1]) {
 			break
 		}
 	}
 	return resp
+}
+
+// logUncreated logs a topic that the client wanted to be created, if the answer is that it does not exist.
+// Kafka creates such a topic by default, and the client's error does not name the setting.
+func (c *call) logUncreated(answer *kmsg.MetadataResponseTopic) {
+	if answer.ErrorCode != errorcode.UnknownTopicOrPartition || answer.IsInternal {
+		return
+	}
+	name := textOf(answer.Topic)
+	omitted, admitted := c.uncreatedLog.Admit(clientlog.Subject{Resource: name}, time.Now())
+	if admitted {
+		c.uncreatedLog.Write(slog.LevelWarn, omitted, []any{"topic", clientlog.Shorten(name)})
+	}
 }
 
 // refuseMetadata still names the brokers, so that the client can ask another one.

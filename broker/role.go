@@ -31,6 +31,7 @@ type role struct {
 	options       *Options
 	logger        *slog.Logger
 	refusedLog    *clientlog.Log
+	uncreatedLog  *clientlog.Log
 	limitRefusals *refusal.Counts
 	sizes         stateSizes
 	connections   *atomic.Int64 // their number
@@ -80,7 +81,7 @@ func (b *Broker) role() *role { return b.present.Load() }
 // newRole returns a role with the users and rules of a store. It writes nothing.
 func (b *Broker) newRole(store *oncelog.Store, policy AccessOptions) (r *role, err error) {
 	r = &role{
-		options: &b.options, logger: b.logger, refusedLog: b.refusedLog, topology: &b.topology,
+		options: &b.options, logger: b.logger, refusedLog: b.refusedLog, uncreatedLog: b.uncreatedLog, topology: &b.topology,
 		cluster: b.topology.cluster, limitRefusals: &b.limitRefusals, waitMemory: b.waitMemory, connections: &b.connections,
 		sessions: b.sessions, versions: listVersions(b.apis), stopping: b.stopping, store: store,
 		serial: b.roles.Add(1), sizes: b.options.stateSizes(),
