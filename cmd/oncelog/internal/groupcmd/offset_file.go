@@ -72,34 +72,12 @@ func parseOffsetFile(b []byte, group string, old bool) (offsetFile, error) {
 	if start := strings.TrimSpace(content); strings.HasPrefix(start, "{") || strings.HasPrefix(start, "[") {
 		err = p.parseJSON(content)
 	} else {
-		err = p.parseTable(linesOfGroup(strings.Split(content, "\n"), group))
+		err = p.parseTable(strings.Split(content, "\n"), group)
 	}
 	if err == nil && len(p.offsets) == 0 {
 		err = errors.New("the file has no offsets")
 	}
 	return p.offsetFile, err
-}
-
-// linesOfGroup turns Kafka's export of several groups into that of one, with the other lines empty. It returns any
-// other file unchanged, and also an export that lacks the group.
-func linesOfGroup(lines []string, group string) []string {
-	own, found := make([]string, len(lines)), false
-	for i, line := range lines {
-		if strings.TrimSpace(line) == "" {
-			continue
-		}
-		cells := cellsOf(line, separatorOf(line))
-		if len(cells) != 4 || !isPlainRow(strings.Join(cells[1:], ",")) {
-			return lines
-		}
-		if cells[0] == group {
-			own[i], found = strings.Join(cells[1:], ","), true
-		}
-	}
-	if !found {
-		return lines
-	}
-	return own
 }
 
 // withoutRemarks empties the lines with comments or with the command's messages, and ends all lines with \n.
@@ -240,15 +218,19 @@ type tableLayout struct {
 	columns   []string
 }
 
-// parseTable parses tables with headings, and lines with topic, partition and offset.
-func (p *offsetParser) parseTable(lines []string) error {
+// parseTable parses tables with headings, and lines with topic, partition and offset. If these lines begin
+// with a group, it takes those of the given one.
+func (p *offsetParser) parseTable(lines []string, group string) error {
 	hasHeading := slices.ContainsFunc(lines, func(line string) bool { return layoutOf(line).columns != nil })
+	if !hasHeading && isExport(lines, group) {
+		return p.parseExport(lines, group)
+	}
 	var layout tableLayout
 	pendingIndent := "" // of the pending offsets that 'group describe' prints below a row
 	for i, line := range lines {
 		var err error
 		switch heading := layoutOf(line); {
-		case strings.Trim(line, " \t,;\"\x1a") == "":
+		case isBlank(line):
 		case heading.columns != nil:
 			layout = heading
 		case strings.HasPrefix(strings.TrimSpace(line), "PENDING_OFFSET"):
@@ -266,6 +248,56 @@ func (p *offsetParser) parseTable(lines []string) error {
 	return nil
 }
 
+// isBlank reports whether a line has no cell with any text.
+func isBlank(line string) bool { return strings.Trim(line, " \t,;\"\x1a") == "" }
+
+// exportColumns are the columns of Kafka's export of several groups.
+var exportColumns = []string{"group", "topic", "partition", "offset"}
+
+// isExport reports whether lines without a heading have exportColumns. The majority decides, so that an error
+// names the line that differs.
+func isExport(lines []string, group string) bool {
+	lead, hasGroup := 0, false
+	for _, line := range lines {
+		switch cells := cellsOf(line, separatorOf(line)); {
+		case isBlank(line):
+		case len(cells) >= len(exportColumns) && cells[len(exportColumns)-1] != "":
+			lead++
+			hasGroup = hasGroup || cells[0] == group
+		default:
+			lead--
+		}
+	}
+	return lead > 0 || (lead == 0 && hasGroup)
+}
+
+// parseExport checks all lines of Kafka's export of several groups, and adds those of one group.
+func (p *offsetParser) parseExport(lines []string, group string) error {
+	first := slices.IndexFunc(lines, func(line string) bool { return !isBlank(line) })
+	for i, line := range lines {
+		if isBlank(line) {
+			continue
+		}
+		named, err := rowOf(tableLayout{separatorOf(line), exportColumns}, line)
+		if err == nil {
+			target := p
+			if named["group"] != group {
+				target = &offsetParser{offsetFile: offsetFile{offsets: positions{}}}
+			}
+			delete(named, "group") // The file is not the output of a reset of that group.
+			err = target.add(named)
+		}
+		if err != nil {
+			return fmt.Errorf("line %d: %w", i+1, err)
+		}
+	}
+	if len(p.offsets) == 0 {
+		other := cellsOf(lines[first], separatorOf(lines[first]))[0]
+		return fmt.Errorf("the file has 4 columns, of which the first is the group, and no line has the group %.40q: line %d has %.40q", group, first+1, other)
+	}
+	return nil
+}
+
 // isPlainRow reports whether a line consists of a name and two numbers.
 func isPlainRow(line string) bool {
 	cells := cellsOf(line, separatorOf(line))
@@ -278,21 +310,30 @@ func isPlainRow(line string) bool {
 }
 
 func (p *offsetParser) addLine(layout tableLayout, line string) error {
+	named, err := rowOf(layout, line)
+	if err != nil {
+		return err
+	}
+	return p.add(named)
+}
+
+// rowOf names the cells of a line.
+func rowOf(layout tableLayout, line string) (row, error) {
 	cells := cellsOf(line, layout.separator)
 	// In the tables of 'group describe', the last columns can contain spaces, and so can the group of a reset.
 	extra := len(cells) > len(layout.columns) && strings.Join(cells[len(layout.columns):], "") != ""
 	spaced := slices.Contains(layout.columns, "metadata") || layout.columns[len(layout.columns)-1] == "group"
 	if len(cells) < len(layout.columns) || extra && !spaced {
-		return fmt.Errorf("%.60q has %d columns: want %s", line, len(cells), strings.Join(layout.columns, ", "))
+		return nil, fmt.Errorf("%.60q has %d columns: want %s", line, len(cells), strings.Join(layout.columns, ", "))
 	}
 	named := row{}
 	for i, name := range layout.columns {
 		if before, repeated := named[name]; repeated && name != "" && before != cells[i] {
-			return fmt.Errorf("two columns are named %.40q, and their values differ: keep only one of them", name)
+			return nil, fmt.Errorf("two columns are named %.40q, and their values differ: keep only one of them", name)
 		}
 		named[name] = cells[i]
 	}
-	return p.add(named)
+	return named, nil
 }
 
 // layoutOf returns the layout that a heading gives. It has no columns if the line is not a heading.

@@ -34,7 +34,11 @@ func TestParseOffsetFile_Refusals(t *testing.T) {
 	for content, want := range map[string]string{
 		"":                                       "no offsets",
 		"a,0,1\na,0,2":                           "line 2: a-0 has another offset",
-		"a,0,1,234":                              "line 1: \"a,0,1,234\" has 4 columns",
+		"a,0,1,234\na,1,5":                       "line 1: \"a,0,1,234\" has 4 columns",
+		"h,a,0,1":                                `no line has the group "g": line 1 has "h"`,
+		"g,a,0,0\ng,a,1,1O":                      `line 2: the offset is "1O"`,
+		"g,a,0,0\nh,a,x,1":                       `line 2: the partition is "x"`,
+		"g,a,0,0\ng,a,1":                         `line 2: "g,a,1" has 3 columns`,
 		"a;0;1.234":                              "line 1: the offset is \"1.234\"",
 		"a,0,":                                   "the offset is \"\"",
 		"a,0,-2":                                 "the offset is \"-2\"",
