@@ -12,6 +12,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/text"
 	"github.com/oncelog/oncelog/internal/cluster/nodefile"
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
@@ -59,7 +60,7 @@ func newLoop(n *Node) (*loop, error) {
 	}
 	if err := n.log.MakePrivate(); err != nil {
 		n.event(EventExposed, "other users can read the Raft log of node %d, which has hashes of passwords: %v; run chmod -R go= on %s",
-			n.o.Node, err, filepath.Join(n.dir.Path(), replica.LogDir))
+			n.o.Node, err, text.ShellWord(filepath.Join(n.dir.Path(), replica.LogDir)))
 	}
 	l.state = state
 	switch {

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"path/filepath"
 
+	"github.com/oncelog/oncelog/internal/basics/text"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/topic"
@@ -121,7 +122,7 @@ func (p *Parent) offsetIn(name string) (offset int64, found bool, err error) {
 	}
 	entries, err := checkpoint.ReadOffsets(content)
 	if name == checkpoint.LogStartFile && errors.Is(err, checkpoint.ErrChecksum) {
-		return 0, false, fmt.Errorf("%w: %s: %w; run 'oncelog repair %s'", storage.ErrCorrupt, name, err, p.path)
+		return 0, false, fmt.Errorf("%w: %s: %w; run 'oncelog repair %s'", storage.ErrCorrupt, name, err, text.ShellWord(p.path))
 	}
 	if err != nil {
 		return 0, false, nil

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/basics/text"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
@@ -51,7 +52,7 @@ func repairable(dir string, err error) error {
 	if !errors.Is(err, log.ErrCorrupt) || errors.Is(err, logscan.ErrStartBeyondEnd) {
 		return err
 	}
-	return fmt.Errorf("%w; 'oncelog repair %s' shows how much of the partition can be kept, and makes it writable again", err, dir)
+	return fmt.Errorf("%w; 'oncelog repair %s' shows how much of the partition can be kept, and makes it writable again", err, text.ShellWord(dir))
 }
 
 // errorList has the errors of any number of partitions. errors.Is and errors.As find each of

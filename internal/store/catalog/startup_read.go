@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/text"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/leaderepoch"
@@ -58,10 +59,11 @@ func (s *startup) read() error {
 		return err
 	}
 	if err := d.Flaws.Of(datadir.RefusedFile); err != nil && c.member == nil { // a member's points have a checksum
-		return fmt.Errorf("%w: %w; run 'oncelog repair %s'", log.ErrCorrupt, err, c.dir)
+		return fmt.Errorf("%w: %w; run 'oncelog repair %s'", log.ErrCorrupt, err, text.ShellWord(c.dir))
 	}
 	if err := d.Flaws.Of(checkpoint.LogStartFile); errors.Is(err, checkpoint.ErrChecksum) && c.member == nil {
-		return fmt.Errorf("%w: %s: %w, so it is not known which records were deleted; run 'oncelog repair %s'", log.ErrCorrupt, checkpoint.LogStartFile, err, c.dir)
+		return fmt.Errorf("%w: %s: %w, so it is not known which records were deleted; run 'oncelog repair %s'",
+			log.ErrCorrupt, checkpoint.LogStartFile, err, text.ShellWord(c.dir))
 	}
 	s.reportFlaws(d)
 	c.found, c.manifest, c.checkpoints = *d, m, d.Checkpoints

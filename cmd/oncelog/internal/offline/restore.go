@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/bucketurl"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/basics/text"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/points"
 	"github.com/oncelog/oncelog/log/bucket"
@@ -150,12 +151,12 @@ func (r *restore) restore(ctx context.Context, b bucket.Bucket, dir string) erro
 	return nil
 }
 
-// address returns the arguments that name the bucket.
+// address returns the arguments that name the bucket, quoted for a shell.
 func (r *restore) address() string {
 	if r.location.Endpoint == "" {
-		return r.location.URL
+		return text.ShellWord(r.location.URL)
 	}
-	return r.location.URL + " --tier-endpoint " + r.location.Endpoint
+	return text.ShellWord(r.location.URL) + " --tier-endpoint " + text.ShellWord(r.location.Endpoint)
 }
 
 // showPoints writes a row for each point, and one for each store.

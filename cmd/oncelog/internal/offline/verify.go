@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/bucketurl"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/basics/text"
 	"github.com/oncelog/oncelog/internal/cluster/nodefile"
 	"github.com/oncelog/oncelog/internal/fsck"
 	"github.com/oncelog/oncelog/internal/partition/topic"
@@ -104,7 +105,7 @@ func damageError(fsys vfs.FS, dir string) error {
 	if err := memberRefusal(fsys, dir, true); err != nil {
 		return fmt.Errorf("there is damage in %w", err)
 	}
-	return fmt.Errorf("there is damage: 'oncelog repair %s' shows what can be kept", dir)
+	return fmt.Errorf("there is damage: 'oncelog repair %s' shows what can be kept", text.ShellWord(dir))
 }
 
 // holderOf returns dir, or its log directory if dir is the directory of a partition.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/bucketurl"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -265,5 +266,16 @@ func TestVerify_OutputFails(t *testing.T) {
 		if ui.ExitCode(err) != ui.ExitFailed || !strings.Contains(err.Error(), "write the output: no space left") {
 			t.Errorf("%s: got %v", format, err)
 		}
+	}
+}
+
+func TestAdvice_QuotesPaths(t *testing.T) {
+	r := restore{location: bucketurl.Location{URL: "file:///My Disk", Endpoint: "http://[::1]:9000"}}
+	if got := r.address(); got != "'file:///My Disk' --tier-endpoint 'http://[::1]:9000'" {
+		t.Errorf("the arguments of a restore are %s", got)
+	}
+	dir := filepath.Join(t.TempDir(), "my data")
+	if err := damageError(vfs.Machine(), dir); !strings.Contains(err.Error(), "oncelog repair '"+dir+"'") {
+		t.Error(err)
 	}
 }
