@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -31,6 +32,12 @@ func NewTopicsCommand() *cobra.Command {
 	t.Bind(cmd, func(_ context.Context, args []string) error { return t.run(args) })
 	cmd.Flags().StringVar(&t.topic, "topic", "", "only this topic")
 	cmd.Flags().BoolVarP(&t.partitions, "partitions", "p", false, "print a line for each partition")
+	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		if strings.HasSuffix(err.Error(), "--server") || strings.HasSuffix(err.Error(), "--bootstrap-server") {
+			err = fmt.Errorf("%w: this command reads directories; for a broker, use 'oncelog topic list --server HOST:PORT'", err)
+		}
+		return ui.UsageError(cmd, err)
+	})
 	return cmd
 }
 
