@@ -4,6 +4,7 @@ import (
 	"math"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -15,7 +16,7 @@ import (
 // callers.
 const BusyShare = 0.2
 
-// processors has the processor time used since the machine started.
+// processors has the time used since the machine started, on the processors that this process may use.
 type processors struct {
 	busy time.Duration // by all programs, and by other virtual machines in place of this one
 	own  time.Duration // by this process and those that it has waited for
@@ -23,18 +24,57 @@ type processors struct {
 }
 
 func processorsNow() processors {
-	return processors{busy: busyTime(readText("/proc/stat")), own: ownProcessorTime() + childrenProcessorTime(), at: time.Now()}
+	busy := allowedBusyTime(readText("/proc/stat"), readText("/proc/self/status"), runtime.NumCPU())
+	return processors{busy: busy, own: ownProcessorTime() + childrenProcessorTime(), at: time.Now()}
 }
 
 // tick is the unit of /proc/stat.
 const tick = 10 * time.Millisecond
 
-// busyTime returns the time in the text of /proc/stat that processors were not idle, or 0 if it
+// allowedBusyTime returns the busy time of the processors that this process may use, from the texts of /proc/stat
+// and /proc/self/status. Their number is cores. If stat lists no more than those, a container may have
+// renumbered them, so its sum is used.
+func allowedBusyTime(stat, status string, cores int) time.Duration {
+	_, allowed, _ := strings.Cut(status, "Cpus_allowed_list:")
+	allowed, _, _ = strings.Cut(allowed, "\n")
+	listed, sum := 0, time.Duration(0)
+	for line := range strings.Lines(stat) {
+		name, _, _ := strings.Cut(line, " ")
+		number, err := strconv.ParseInt(strings.TrimPrefix(name, "cpu"), 10, 64)
+		if err != nil {
+			continue
+		}
+		listed++
+		if listHas(allowed, number) {
+			sum += busyTime(line)
+		}
+	}
+	if listed <= cores {
+		return busyTime(stat)
+	}
+	return sum
+}
+
+// listHas reports whether a list of processors such as "0-3,8" has a number.
+func listHas(list string, number int64) bool {
+	for part := range strings.SplitSeq(strings.TrimSpace(list), ",") {
+		first, last, isRange := strings.Cut(part, "-")
+		if !isRange {
+			last = first
+		}
+		if part != "" && field(first, "") <= number && number <= field(last, "") {
+			return true
+		}
+	}
+	return false
+}
+
+// busyTime returns the time in the first line of a text from /proc/stat that processors were not idle, or 0 if it
 // has none.
 func busyTime(text string) time.Duration {
 	line, _, _ := strings.Cut(text, "\n")
 	fields := strings.Fields(line)
-	if len(fields) < 9 || fields[0] != "cpu" {
+	if len(fields) < 9 || !strings.HasPrefix(fields[0], "cpu") {
 		return 0
 	}
 	sum := int64(0)
@@ -52,7 +92,7 @@ func childrenProcessorTime() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// othersSince returns the share of the machine's processors that others have used since before,
+// othersSince returns the share of this process's processors that others have used since before,
 // from 0 to 1. It is 0 if this is not known.
 func (p processors) othersSince(before processors) float64 {
 	all := p.at.Sub(before.at) * time.Duration(runtime.NumCPU())
@@ -63,7 +103,7 @@ func (p processors) othersSince(before processors) float64 {
 	return math.Min(math.Max(float64(others)/float64(all), 0), 1)
 }
 
-// OthersDuring returns the share of the machine's processors that other programs used during a
+// OthersDuring returns the share of this process's processors that other programs used during a
 // call, from 0 to 1. Above BusyShare, times and rates that were measured meanwhile say little.
 func OthersDuring(call func()) float64 {
 	before := processorsNow()

@@ -109,3 +109,22 @@ func TestGoal_Disturbed(t *testing.T) {
 		}
 	}
 }
+
+func TestAllowedBusyTime(t *testing.T) {
+	const stat = "cpu  1111 0 0 9 0 0 0 0\ncpu0 1 0 0 9 0 0 0 0\ncpu1 10 0 0 9 0 0 0 0\ncpu2 100 0 0 9 0 0 0 0\ncpu3 1000 0 0 9 0 0 0 0\nintr 5\n"
+	for _, c := range []struct {
+		allowed string
+		cores   int
+		ticks   time.Duration
+	}{
+		{"1", 1, 10},
+		{"0,2-3", 3, 1101},
+		{"0-3", 4, 1111},
+		{"8-11", 4, 1111}, // A container has renumbered them.
+	} {
+		status := "Cpus_allowed_list:\t" + c.allowed + "\nMems_allowed_list:\t0"
+		if got := allowedBusyTime(stat, status, c.cores); got != c.ticks*tick {
+			t.Errorf("processors %s: %v, want %v", c.allowed, got, c.ticks*tick)
+		}
+	}
+}
