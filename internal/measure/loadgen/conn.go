@@ -27,6 +27,11 @@ type Conn struct {
 	Tally *Tally
 	// Rack is the rack that Consume names. A follower serves only the consumers of its own rack.
 	Rack string
+	// Until makes Consume return after the first fetch that ends later. The zero value sets no limit.
+	Until time.Time
+	// Foreign lets Consume read the records of other producers. Their offsets can have gaps, and a
+	// partition can start within a batch.
+	Foreign bool
 
 	conn    net.Conn
 	in      *bufio.Reader
@@ -249,18 +254,23 @@ func (c *Conn) ConsumeFrom(topic string, next, ends []int64) (size int64, err er
 			if p < 0 || int(p) >= len(next) {
 				return size, fmt.Errorf("a response with the unknown partition %d", p)
 			}
-			from := next[p]
-			n, err := skipBatches(&fetched[i], &next[p])
-			if size, records = size+n, records+next[p]-from; err != nil {
+			bytes, count, err := c.skipBatches(&fetched[i], &next[p])
+			size += bytes
+			records += count
+			if err != nil {
 				return size, fmt.Errorf("partition %d: %w", p, err)
 			}
 		}
-		if records > 0 {
+		if size > before {
 			progressed = began.Add(latency)
 		} else if c.timeout > 0 && time.Since(progressed) > c.timeout {
 			return size, fmt.Errorf("no records for %v, although the topic has more: %w", c.timeout, os.ErrDeadlineExceeded)
 		}
 		c.Tally.add(records, size-before, latency)
+		isLate := !c.Until.IsZero() && time.Now().After(c.Until)
+		if isLate && size > 0 {
+			return size, nil
+		}
 	}
 }
 
@@ -279,18 +289,22 @@ func (c *Conn) fetch(request *kmsg.FetchRequest) ([]kmsg.FetchResponseTopicParti
 	return response.Topics[0].Partitions, nil
 }
 
-// skipBatches moves next behind the whole batches of a partition, and returns their bytes.
-func skipBatches(p *kmsg.FetchResponseTopicPartition, next *int64) (size int64, err error) {
+// skipBatches moves next behind the whole batches of a partition, and returns their bytes and their records.
+func (c *Conn) skipBatches(p *kmsg.FetchResponseTopicPartition, next *int64) (size, records int64, err error) {
 	for rest := p.RecordBatches; ; {
 		b, err := batch.Parse(rest)
 		if errors.Is(err, batch.ErrShort) { // Kafka cuts the last one at the limit
-			return size, kerr.ErrorForCode(p.ErrorCode)
+			return size, records, kerr.ErrorForCode(p.ErrorCode)
 		}
 		if err != nil {
-			return size, err
+			return size, records, err
 		}
-		if b.BaseOffset() != *next {
-			return size, fmt.Errorf("a batch at offset %d, want %d", b.BaseOffset(), *next)
+		isExpected := b.BaseOffset() == *next || (c.Foreign && b.NextOffset() > *next)
+		if !isExpected {
+			return size, records, fmt.Errorf("a batch at offset %d, want %d", b.BaseOffset(), *next)
+		}
+		if !b.IsControl() {
+			records += int64(b.RecordCount())
 		}
 		*next, size, rest = b.NextOffset(), size+int64(len(b)), rest[len(b):]
 	}

@@ -52,6 +52,22 @@ func TestConn_Counts(t *testing.T) {
 	check("consumed", 1)
 }
 
+// TestConn_Until checks that Consume does not read a long topic to its end after the round is over.
+func TestConn_Until(t *testing.T) {
+	b := brokertest.Start(t, "load")
+	records, err := EventBatch(batch.CodecNone, 1, 600<<10) // A fetch has room for one.
+	must(t, err)
+	c, err := DialAs(t.Context(), clientOf(t, b.Addr()), b.Addr(), time.Minute)
+	must(t, err)
+	defer c.Close()
+	_, err = c.Produce("load", 0, records, 2, time.Now().Add(time.Hour))
+	must(t, err)
+	c.Until = time.Now()
+	if size, err := c.Consume("load", []int64{2}); err != nil || size != int64(len(records)) {
+		t.Errorf("read %d bytes, %v, want one batch of %d", size, err, len(records))
+	}
+}
+
 func TestConn_SilentBroker(t *testing.T) {
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)

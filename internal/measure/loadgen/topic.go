@@ -90,7 +90,7 @@ func DeleteTopic(ctx context.Context, c kmsg.Requestor, name string) error {
 // them after it has confirmed the topic, and a consumer that comes too early pauses for a second.
 func AwaitEnds(ctx context.Context, c kmsg.Requestor, name string, partitions int) ([]int64, error) {
 	for ; ; time.Sleep(retryPause) {
-		ends, err := readEnds(ctx, c, name, partitions)
+		ends, err := readOffsets(ctx, c, name, partitions, latestOffset)
 		if !kerr.IsRetriable(err) || ctx.Err() != nil { // Not every node knows a new topic at once.
 			return ends, err
 		}
@@ -99,35 +99,46 @@ func AwaitEnds(ctx context.Context, c kmsg.Requestor, name string, partitions in
 
 // CountRecords returns the sum of the high watermarks of a topic's partitions.
 func CountRecords(ctx context.Context, c kmsg.Requestor, name string, partitions int) (records int64, err error) {
-	ends, err := readEnds(ctx, c, name, partitions)
+	ends, err := readOffsets(ctx, c, name, partitions, latestOffset)
 	for _, end := range ends {
 		records += end
 	}
 	return records, err
 }
 
-func readEnds(ctx context.Context, c kmsg.Requestor, name string, partitions int) ([]int64, error) {
+// ReadStarts returns the log start offsets of a topic's partitions.
+func ReadStarts(ctx context.Context, c kmsg.Requestor, name string, partitions int) ([]int64, error) {
+	return readOffsets(ctx, c, name, partitions, earliestOffset)
+}
+
+// The timestamps with which ListOffsets asks for the ends of a partition.
+const (
+	latestOffset   = -1
+	earliestOffset = -2
+)
+
+func readOffsets(ctx context.Context, c kmsg.Requestor, name string, partitions int, timestamp int64) ([]int64, error) {
 	request := kmsg.NewPtrListOffsetsRequest()
 	request.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: name}}
 	for i := range int32(partitions) {
 		p := kmsg.NewListOffsetsRequestTopicPartition()
-		p.Partition, p.Timestamp = i, -1
+		p.Partition, p.Timestamp = i, timestamp
 		request.Topics[0].Partitions = append(request.Topics[0].Partitions, p)
 	}
 	response, err := request.RequestWith(ctx, c)
 	if err != nil {
 		return nil, err
 	}
-	ends := make([]int64, partitions)
+	offsets := make([]int64, partitions)
 	for _, t := range response.Topics {
 		for _, p := range t.Partitions {
 			if p.Partition < 0 || int(p.Partition) >= partitions {
 				return nil, fmt.Errorf("a response with the unknown partition %d", p.Partition)
 			}
-			ends[p.Partition], err = p.Offset, cmp.Or(err, kerr.ErrorForCode(p.ErrorCode))
+			offsets[p.Partition], err = p.Offset, cmp.Or(err, kerr.ErrorForCode(p.ErrorCode))
 		}
 	}
-	return ends, err
+	return offsets, err
 }
 
 // Layout says where the partitions of a topic are.

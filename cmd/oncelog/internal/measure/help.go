@@ -40,7 +40,8 @@ Read and Delete on topics with that prefix, and Write on transactional ids with
 that prefix. After kill -9 or a second Ctrl-C, delete the topic yourself.
 
 With --topic, the load uses all partitions of an existing topic, and its records
-stay there. So choose a topic that no other client uses.
+stay there. So choose a topic that no other client uses. Only consume writes
+nothing to a topic that has records.
 
 The values of the records are JSON events, which compress to between a fifth and
 a third in large batches. MB/s counts the bytes before compression.
@@ -61,7 +62,10 @@ const produceLoadExamples = `  oncelog bench produce --server localhost:9092 --s
 const consumeLoadHelp = `Measure how fast a running broker serves records, and the latency of its fetch
 requests. Each round first fills a topic, and then reads it repeatedly with a
 minimal client and without a consumer group. The records are recent, so the
-broker usually finds them in its page cache. The client does not decompress.`
+broker usually finds them in its page cache. The client does not decompress.
+
+If --topic names a topic that has records, each round reads those from the start
+and writes nothing. MB/s then counts their bytes as they are stored.`
 
 const transactionsLoadHelp = `Measure transactions per second on a running broker, and the time from the start
 of a transaction until its commit is acknowledged. Each producer is a client of

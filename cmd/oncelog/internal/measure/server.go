@@ -47,7 +47,7 @@ func (s *serverRun) flags(cmd *cobra.Command) {
 	f.DurationVar(&s.length, "length", 3*time.Second, "length of a round")
 	f.DurationVar(&s.warmup, "warmup", 0, "run each load this long before its first round; 0 turns it off (default 1s, or --length if that is shorter)")
 	f.IntVar(&s.partitions, "partitions", 6, "partitions of the topic")
-	f.StringVar(&s.existing, "topic", "", "use this existing `topic`, which keeps the records (default: a new topic for each round)")
+	f.StringVar(&s.existing, "topic", "", "use this existing `topic`, which keeps all that is written (default: a new topic for each round)")
 	f.IntVar(&s.replicas, "replicas", 0, "replication factor of the topic (default: that of the broker)")
 	f.StringVar(&s.compression, "compression", "none", "none, gzip, snappy, lz4 or zstd")
 	s.series.Allow(f, seriesFlags...)

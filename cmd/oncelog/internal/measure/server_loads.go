@@ -26,6 +26,8 @@ type serverLoad struct {
 	flags                      func(f *pflag.FlagSet, l *serverLoad)
 	round                      func(t *target, ctx context.Context, l *serverLoad) (serverRound, error)
 	hasWriters                 bool // the flag --writers applies
+	onlyReads                  bool // the load writes only to have something to read
+	readsExisting              bool // it reads the records that the named topic had before the run
 
 	size, batch, writers, readers, rate, partitions int
 	bytes                                           int64
@@ -56,8 +58,11 @@ func serverLoads() []*serverLoad {
 	}, {
 		name: "consume", short: "Measure how fast a running broker serves records",
 		long: consumeLoadHelp, example: "  oncelog bench consume --server localhost:9092 --readers 4",
-		metric: bench.MetricMBps, operation: "fetch", round: (*target).consume, batch: 64,
+		metric: bench.MetricMBps, operation: "fetch", round: (*target).consume, batch: 64, onlyReads: true,
 		title: func(l *serverLoad) string {
+			if l.readsExisting {
+				return fmt.Sprintf("Consume: %s, the existing records of the topic", counted(l.readers, "consumer"))
+			}
 			return fmt.Sprintf("Consume: %s, %s", counted(l.readers, "consumer"), l.records("batch"))
 		},
 		flags: func(f *pflag.FlagSet, l *serverLoad) {
@@ -169,8 +174,18 @@ func (t *target) fill(ctx context.Context, l *serverLoad, meter *timeline.Meter,
 	return round, ends, err
 }
 
-// consume fills the topic, and reads it repeatedly. A consumer has a connection to each leader.
+// consume reads the topic repeatedly. It first fills the topic, unless that had records before the run.
 func (t *target) consume(ctx context.Context, l *serverLoad) (serverRound, error) {
+	if l.readsExisting {
+		starts, ends, err := t.extent(ctx)
+		if err != nil {
+			return serverRound{}, err
+		}
+		if slices.Equal(starts, ends) {
+			return serverRound{}, fmt.Errorf("topic %s has no records any more", t.topic)
+		}
+		return t.read(ctx, l, starts, ends)
+	}
 	records, err := l.newBatch()
 	if err != nil {
 		return serverRound{}, err
@@ -179,20 +194,28 @@ func (t *target) consume(ctx context.Context, l *serverLoad) (serverRound, error
 	if err != nil {
 		return serverRound{}, err
 	}
+	round, err := t.read(ctx, l, t.starts, ends)
+	return records.countPlain(round), err
+}
+
+// read fetches the same offsets repeatedly for a round. A consumer has a connection to each leader.
+func (t *target) read(ctx context.Context, l *serverLoad, starts, ends []int64) (serverRound, error) {
 	addresses := slices.Repeat(slices.Compact(slices.Sorted(slices.Values(t.layout.Leaders))), l.readers)
-	round, err := t.withConns(ctx, l, t.meter, addresses, func(i int, c *loadgen.Conn, until time.Time) (err error) {
+	return t.withConns(ctx, l, t.meter, addresses, func(i int, c *loadgen.Conn, until time.Time) error {
 		led := make([]int64, len(ends)) // Partitions of other leaders count as empty.
 		for p, leader := range t.layout.Leaders {
 			if leader == addresses[i] {
 				led[p] = ends[p]
 			}
 		}
-		for more := true; more; more = err == nil && time.Now().Before(until) {
-			_, err = c.ConsumeFrom(t.topic, slices.Clone(t.starts), led)
+		c.Until, c.Foreign = until, l.readsExisting
+		for {
+			size, err := c.ConsumeFrom(t.topic, slices.Clone(starts), led)
+			if err != nil || size == 0 || time.Now().After(until) {
+				return err
+			}
 		}
-		return err
 	})
-	return records.countPlain(round), err
 }
 
 func (t *target) transactions(ctx context.Context, l *serverLoad) (_ serverRound, err error) {

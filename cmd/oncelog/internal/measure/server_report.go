@@ -27,6 +27,10 @@ func (s *serverRun) result(l *serverLoad, rounds []serverRound, interrupted bool
 	if l.metric == bench.MetricMBps {
 		r.Config.Bytes = l.bytes
 	}
+	if l.readsExisting {
+		r.Name = fmt.Sprintf("%s/records=existing/readers=%d/partitions=%d", l.name, l.readers, l.partitions)
+		r.Config.RecordBytes, r.Config.RecordsPerBatch, r.Config.Bytes = 0, 0, 0
+	}
 	if l.compresses() {
 		r.Name, r.Config.Codec = r.Name+"/compression="+l.compression, l.compression
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/measure/loadgen"
@@ -47,7 +48,8 @@ func newTarget(ctx context.Context, s *serverRun) (*target, error) {
 	return &target{serverRun: s, admin: admin, prefix: "oncelog-bench-" + strings.ToLower(rand.Text()[:12])}, err
 }
 
-// prepare says which topics the loads use, and gives them the partitions of an existing one.
+// prepare says which topics the loads use, and gives them the partitions of an existing one. If that has
+// records, a load that only reads is set to read those.
 func (t *target) prepare(ctx context.Context, loads []*serverLoad, stderr io.Writer) error {
 	err := t.connection.Within(ctx, func(ctx context.Context) (err error) {
 		if t.existing == "" {
@@ -67,11 +69,42 @@ func (t *target) prepare(ctx context.Context, loads []*serverLoad, stderr io.Wri
 		ui.Note(stderr, "each round creates and deletes a topic %s-N", t.prefix)
 		return nil
 	}
+	starts, ends, err := t.extent(ctx)
+	if err != nil {
+		return fmt.Errorf("topic %s: %w", t.existing, err)
+	}
+	hasRecords, reads, writes := !slices.Equal(starts, ends), false, false
 	for _, l := range loads {
 		l.partitions = len(t.layout.Leaders)
+		l.readsExisting = l.onlyReads && hasRecords
+		if l.readsExisting {
+			l.compression = batch.CodecNone.String()
+		}
+		reads = reads || l.readsExisting
+		writes = writes || !l.readsExisting
 	}
-	ui.Note(stderr, "the records of all rounds stay in the topic %s", t.existing)
+	if reads {
+		ui.Note(stderr, "consume reads the existing records of the topic %s, so --size, --batch, --bytes and --compression do not apply to it", t.existing)
+	}
+	if writes && hasRecords {
+		ui.Note(stderr, "the topic %s already has records, and its consumers will also get the made-up records of this benchmark", t.existing)
+	}
+	if writes {
+		ui.Note(stderr, "the records of all rounds stay in the topic %s", t.existing)
+	}
 	return nil
+}
+
+// extent returns the start and end offsets of the partitions of the existing topic.
+func (t *target) extent(ctx context.Context) (starts, ends []int64, err error) {
+	err = t.connection.Within(ctx, func(ctx context.Context) (err error) {
+		if ends, err = loadgen.AwaitEnds(ctx, t.admin, t.existing, len(t.layout.Leaders)); err != nil {
+			return err
+		}
+		starts, err = loadgen.ReadStarts(ctx, t.admin, t.existing, len(ends))
+		return err
+	})
+	return starts, ends, err
 }
 
 // describe returns the first line of a report.

@@ -281,6 +281,23 @@ func TestServer_NamedTopic(t *testing.T) {
 	b.want(t.Context(), ui.ExitFailed, "topic missing: .*UNKNOWN_TOPIC", "produce --topic missing --server "+b.Addr())
 }
 
+// TestServer_TopicWithRecords uses a topic that starts within a batch.
+func TestServer_TopicWithRecords(t *testing.T) {
+	b := startLoaded(t, broker.Options{})
+	line := " --topic orders --rounds 1 --warmup 0 --timeout 2m --server " + b.Addr()
+	const oneBatch = "produce --batch 10 --bytes 1 --length 1h"
+	b.want(t.Context(), 0, "", oneBatch+line)
+	var trimmed kadm.Offsets
+	trimmed.AddOffset("orders", 0, 3, -1)
+	_, err := b.admin.DeleteRecords(t.Context(), trimmed)
+	must(t, err)
+	b.want(t.Context(), 0, `(?s)Consume: 1 consumer, the existing records.* MB/s`, "consume --length 5ms"+line)
+	if end := b.ends()["orders"]; end != 10 {
+		t.Errorf("the topic had 10 records, and has %d after a benchmark of reading", end)
+	}
+	b.want(t.Context(), 0, "topic orders already has records", oneBatch+line)
+}
+
 func TestServer_CannotDelete(t *testing.T) {
 	b := startLoaded(t, broker.Options{Users: map[string]string{"alice": "secret"},
 		Listeners: []broker.Listener{{}, {SASL: []string{broker.MechanismPlain}}},
