@@ -339,7 +339,8 @@ func (w *worker) timedLoop(ctx context.Context) error {
 	return nil
 }
 
-// openLoop appends at fixed times and measures latency from these times.
+// openLoop appends at fixed times and measures latency from these times. If it cannot keep the rate, it
+// omits the appends that it has not begun by the deadline.
 func (w *worker) openLoop(ctx context.Context, start time.Time) error {
 	c := w.load.config
 	interval := time.Duration(float64(c.Writers) / c.Rate * float64(time.Second))
@@ -356,9 +357,14 @@ func (w *worker) openLoop(ctx context.Context, start time.Time) error {
 		latency := time.Since(due)
 		record(w.latency, latency)
 		w.count(latency)
+		isOver := due.Add(latency).After(w.deadline)
 		due = due.Add(interval)
+		if isOver {
+			break
+		}
 	}
-	w.active = max(time.Since(start), w.deadline.Sub(start))
+	scheduled := min(due.Sub(start), w.deadline.Sub(start)) // The limit of bytes ends the schedule early.
+	w.active = max(time.Since(start), scheduled)
 	w.began, w.ended = start, start.Add(w.active) // the time after its last append counts
 	return nil
 }

@@ -1,8 +1,12 @@
 package bench
 
 import (
+	"context"
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/oncelog/oncelog/batch"
 )
 
 func TestSumUp_Elapsed(t *testing.T) {
@@ -21,5 +25,38 @@ func TestSumUp_Elapsed(t *testing.T) {
 		if got := sumUp(c.workers).elapsed; got != c.want {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
 		}
+	}
+}
+
+// slowSink takes a millisecond for each append.
+type slowSink struct{ sink }
+
+func (slowSink) append(context.Context, writer, batch.Batch) error {
+	time.Sleep(time.Millisecond)
+	return nil
+}
+
+func TestOpenLoop_End(t *testing.T) {
+	run := func(c Config, length time.Duration) sample {
+		c.Workload, c.Rate = Append, 1e6
+		c = c.withDefaults()
+		s, err := newLoad(&c, "test", slowSink{}).run(t.Context(), length)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	if s := run(Config{}, time.Millisecond); s.ops > 2 {
+		t.Errorf("a round of 1 ms has %d appends of 1 ms each", s.ops)
+	}
+	if s := run(Config{Bytes: 1}, time.Hour); s.elapsed >= time.Hour {
+		t.Errorf("a round that ended at its bytes counts as %v", s.elapsed)
+	}
+}
+
+func TestWhat_RateWithoutExponent(t *testing.T) {
+	r := Result{Name: "append/rate=1e+06", Config: Config{Workload: Append, Rate: 1e6}}
+	if got := r.What(); !strings.Contains(got, "1000000 per second") {
+		t.Error(got)
 	}
 }

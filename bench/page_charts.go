@@ -6,6 +6,7 @@ import (
 	"html/template"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -77,7 +78,7 @@ func describe(name string, c *Config) string {
 	add(c.Call == CallAll, "16 batches per call")
 	add(c.Call == CallDraft, "built in place")
 	add(c.Burst > 0, "in bursts")
-	add(c.Rate > 0, fmt.Sprintf("%g per second", c.Rate))
+	add(c.Rate > 0, strconv.FormatFloat(c.Rate, 'f', -1, 64)+" per second")
 	add(c.FlushEvery > 0, "flushes every "+c.FlushEvery.String())
 	add(c.Timed && level == "os" && c.Workload == Append, "timed")
 	add(c.WithOffsets, "with offsets")

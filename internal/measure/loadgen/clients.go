@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -132,8 +133,13 @@ type EndToEnd struct {
 	Wait func(due time.Time) time.Time
 }
 
+// overtimeMax is how long after the end of a round a producer may still send the records that were due in it.
+// Only tests change it.
+var overtimeMax = time.Second
+
 // Run measures the time until the consumer has each record, for the length of a round and for at least
-// one record. The consumer must begin at the end of the producer's topic.
+// one record. A producer that cannot keep the rate omits the rest after overtimeMax. The consumer must
+// begin at the end of the producer's topic.
 func (l EndToEnd) Run(ctx context.Context, producer, consumer *kgo.Client, length time.Duration) (*Tally, error) {
 	if err := l.connect(ctx, producer, consumer); err != nil {
 		return nil, err
@@ -145,14 +151,19 @@ func (l EndToEnd) Run(ctx context.Context, producer, consumer *kgo.Client, lengt
 			fail(err)
 		}
 	}
-	tally, records, began := NewTally(), max(1, int(length.Seconds()*float64(l.Rate))), time.Now()
+	var records atomic.Int64
+	records.Store(max(1, int64(length.Seconds()*float64(l.Rate))))
+	tally, began := NewTally(), time.Now()
 	tally.Meter = l.Meter
 	return tally, tally.Each(ctx, 2, func(ctx context.Context, role int) error {
 		if role == 0 {
-			return l.receive(ctx, consumer, records, began, tally)
+			return l.receive(ctx, consumer, records.Load, began, tally)
 		}
-		for i := 0; i < records && ctx.Err() == nil; i++ {
+		for i := 0; int64(i) < records.Load() && ctx.Err() == nil; i++ {
 			from := l.Wait(began.Add(time.Duration(float64(i) / float64(l.Rate) * float64(time.Second))))
+			if time.Since(began) > length+overtimeMax {
+				records.Store(int64(i) + 1) // The consumer sees the new number when it gets this last record.
+			}
 			value := make([]byte, l.RecordBytes)
 			if len(l.Values) > 0 {
 				copy(value, l.Values[i%len(l.Values)])
@@ -171,11 +182,12 @@ func (l EndToEnd) connect(ctx context.Context, producer, consumer *kgo.Client) e
 	if err := produceAll(ctx, producer, make([]byte, l.RecordBytes)); err != nil {
 		return err
 	}
-	return l.receive(ctx, consumer, 1, time.Now(), nil)
+	return l.receive(ctx, consumer, func() int64 { return 1 }, time.Now(), nil)
 }
 
-func (l EndToEnd) receive(ctx context.Context, consumer *kgo.Client, records int, began time.Time, tally *Tally) error {
-	for records > 0 {
+// receive polls until it has as many records as expected returns.
+func (l EndToEnd) receive(ctx context.Context, consumer *kgo.Client, expected func() int64, began time.Time, tally *Tally) error {
+	for received := int64(0); received < expected(); {
 		poll, cancel := context.WithTimeout(ctx, l.Timeout+time.Second/time.Duration(l.Rate))
 		fetched := consumer.PollFetches(poll)
 		now := time.Since(began)
@@ -188,7 +200,7 @@ func (l EndToEnd) receive(ctx context.Context, consumer *kgo.Client, records int
 				return fmt.Errorf("topic %s has a record from another producer at offset %d", r.Topic, r.Offset)
 			}
 			tally.add(1, int64(len(r.Value)), now-time.Duration(binary.LittleEndian.Uint64(r.Value)))
-			records--
+			received++
 		}
 	}
 	return nil

@@ -57,6 +57,7 @@ func (b *benchOutput) report(r *bench.Report) error {
 		if b.format == ui.FormatWide {
 			showResults(out, r)
 			showRows(out, r)
+			legend += roundNotes(r)
 		} else if len(r.Results) > 0 {
 			showWorkload(out.Writer(), r)
 			legend = workloadNotes(r)

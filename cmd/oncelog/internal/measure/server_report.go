@@ -118,6 +118,17 @@ func (b *benchOutput) serverReport(r *bench.Report, broker string, loads []*serv
 	if slices.ContainsFunc(r.Results, func(one bench.Result) bool { return one.Noisy() }) {
 		text.WriteString("\nA noisy result has fewer than three rounds, or its rounds differ by more than 25%.\n")
 	}
+	var notes []string
+	for i := range r.Results {
+		one := &r.Results[i]
+		notes = append(notes, missedRateNote(one))
+		if one.Metric == bench.MetricMBps && !loads[i].onlyReads && isShort(one) {
+			notes = append(notes, endedEarlyNote(one))
+		}
+	}
+	if joined := joinNotes(notes); joined != "" {
+		text.WriteString("\n" + joined)
+	}
 	_, err := io.WriteString(b.w, text.String())
 	return err
 }

@@ -350,3 +350,8 @@ func TestServer_OnlyOnRequest(t *testing.T) {
 	}
 	b.wantUntouched()
 }
+
+func TestServer_EndedEarly(t *testing.T) {
+	b := startLoaded(t, broker.Options{})
+	b.want(t.Context(), 0, "ended early, after 1KiB each", "produce --bytes 1KiB --length 1h --rounds 1 --warmup 0 --timeout 2m --server "+b.Addr())
+}

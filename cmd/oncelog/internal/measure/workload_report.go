@@ -154,11 +154,54 @@ func workloadNotes(r *bench.Report) (notes string) {
 	if slices.ContainsFunc(r.Results, isNoisy) {
 		notes += "A figure is noisy if its rounds differ by more than 25%, or are fewer than three.\n"
 	}
-	first := &r.Results[0]
-	if c := &first.Config; c.Length > defaultLength && c.Workload != bench.Recovery && slices.Max(first.Seconds) < 0.9*c.Length.Seconds() {
-		notes += fmt.Sprintf("The rounds ended early, after %s each. Raise --bytes for rounds of %v.\n", bench.SizeText(c.Bytes), c.Length)
+	return notes + roundNotes(r)
+}
+
+// roundNotes says where the rounds of the engine did not have the rate or the length that was asked for.
+func roundNotes(r *bench.Report) string {
+	var notes []string
+	for i := range r.Results {
+		one, c := &r.Results[i], &r.Results[i].Config
+		if (i > 0 && one.Name == r.Results[i-1].Name) || len(one.Seconds) == 0 { // The engine is the first side.
+			continue
+		}
+		notes = append(notes, missedRateNote(one))
+		writes := operationNames[c.Workload] != "" && c.Workload != bench.Read && c.Workload != bench.Aborted
+		// Each writer has an equal share of the bytes, which is rounded down.
+		isFull := writes && slices.ContainsFunc(one.Bytes, func(n int64) bool { return n > c.Bytes-int64(c.Writers) })
+		isLong := c.Length > defaultLength && c.Workload != bench.Recovery
+		if isShort(one) && (isFull || isLong) {
+			notes = append(notes, endedEarlyNote(one))
+		}
 	}
-	return notes
+	return joinNotes(notes)
+}
+
+// joinNotes joins notes, and omits those that repeat.
+func joinNotes(notes []string) (joined string) {
+	for i, note := range notes {
+		if !slices.Contains(notes[:i], note) {
+			joined += note
+		}
+	}
+	return joined
+}
+
+// isShort reports whether all rounds of a result were clearly shorter than their length.
+func isShort(r *bench.Result) bool { return slices.Max(r.Seconds) < 0.9*r.Config.Length.Seconds() }
+
+func endedEarlyNote(r *bench.Result) string {
+	return fmt.Sprintf("The rounds ended early, after %s each. Raise --bytes for rounds of %v.\n", bench.SizeText(r.Config.Bytes), r.Config.Length)
+}
+
+// missedRateNote returns a line if a result has clearly missed its rate, and otherwise "".
+func missedRateNote(r *bench.Result) string {
+	reached := medianRate(r.Ops, r.Seconds)
+	rounding := 1 / stats.Median(r.Seconds) // A round has a whole number of operations.
+	if r.Config.Rate == 0 || reached+rounding >= 0.95*r.Config.Rate {
+		return ""
+	}
+	return fmt.Sprintf("The --rate of %s was missed: the rounds reached %s.\n", bench.MetricOps.Text(r.Config.Rate), bench.MetricOps.Text(reached))
 }
 
 // showSecond returns a function that prints a line for each second of a long run. operations says what they are.
