@@ -119,6 +119,10 @@ func (l *layout) scan(b []byte, pos int) string {
 	if pos+4 <= len(b) && b[pos+1]|b[pos+2]|b[pos+3] < 0x80 { // after the attributes, which are unused
 		l.timestampDelta, l.offsetDelta, size = int64(unzig(b[pos+1])), unzig(b[pos+2]), unzig(b[pos+3])
 		pos += 4
+	} else if pos+5 <= len(b) && b[pos+1]|b[pos+3]|b[pos+4] < 0x80 { // From the 65th record on, the offset delta has two bytes.
+		delta := int32(b[pos+2]&0x7f) | int32(b[pos+3])<<7
+		l.timestampDelta, l.offsetDelta, size = int64(unzig(b[pos+1])), delta>>1^-(delta&1), unzig(b[pos+4])
+		pos += 5
 	} else if size, pos = l.scanDeltas(b, pos+1); pos < 0 {
 		return reasonVarint
 	}
