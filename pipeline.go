@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -49,7 +50,8 @@ func (o *PipelineOptions) validate() error {
 
 // RunPipeline calls handle for each committed record of a topic, in the order of its partition, until ctx ends. What
 // handle sends to out is committed together with the group's offsets, so each record takes effect exactly once. The
-// record and out are valid only until handle returns. In a cluster, call it in the function that Node.Lead runs.
+// record is read-only, and it and out are valid only until handle returns. In a cluster, call RunPipeline in the
+// function that Node.Lead runs.
 //
 // A transaction ends when the input runs dry, or with the first record that ends after 2 ms. The next one begins while
 // the last ones are flushed. So after a crash, handle sees the records of several transactions again, and its
@@ -127,6 +129,10 @@ var (
 	errPipelineReplaced = fmt.Errorf("another call of RunPipeline has taken over the group: %w", txn.ErrProducerFenced)
 )
 
+// stragglerTime is how long a pipeline that stops gives its workers to abort their own transactions. It then fences
+// them, so that a slow handler holds up neither readers nor a successor.
+const stragglerTime = 100 * time.Millisecond
+
 // run returns the result of RunPipeline.
 func (p *pipeline) run() error {
 	var abandon context.CancelFunc
@@ -145,6 +151,10 @@ func (p *pipeline) run() error {
 	}()
 	<-p.working.Done()
 	defer time.AfterFunc(stopGrace, abandon).Stop()
+	select {
+	case <-ended:
+	case <-time.After(stragglerTime):
+	}
 	unclean := p.release()
 	select {
 	case <-ended:
@@ -178,13 +188,13 @@ func (p *pipeline) start() error {
 	}
 	ids := newWorkerIDs("pipeline", p.o.Group)
 	for n := range p.o.Workers {
-		producer, err := p.newProducer(ids.nth(n))
+		producer, err := p.newProducer(p.working, ids.nth(n))
 		if err != nil {
 			return err
 		}
 		p.workers = append(p.workers, newPipelineWorker(p, producer))
 	}
-	if err := p.fence(ids.ongoing(p.store)); err != nil {
+	if err := p.fence(p.working, ids.ongoing(p.store)); err != nil {
 		return err
 	}
 	for n, w := range p.workers {
@@ -217,20 +227,20 @@ func (p *pipeline) replacePredecessor() error {
 }
 
 // newProducer returns a producer for a worker. That ends the last transaction of its id.
-func (p *pipeline) newProducer(id string) (producer *Producer, err error) {
+func (p *pipeline) newProducer(ctx context.Context, id string) (producer *Producer, err error) {
 	o := ProducerOptions{TransactionalID: id, Compression: p.o.Compression}
 	o.TransactionTimeout = min(time.Minute, p.store.longestTransaction())
-	err = p.patiently(p.working, func() (err error) {
-		producer, err = p.store.newProducer(p.working, o, true)
+	err = p.patiently(ctx, func() (err error) {
+		producer, err = p.store.newProducer(ctx, o, true)
 		return err
 	})
 	return producer, err
 }
 
 // fence aborts the ongoing transactions of some ids.
-func (p *pipeline) fence(ids []string) error {
+func (p *pipeline) fence(ctx context.Context, ids []string) error {
 	for _, id := range ids {
-		producer, err := p.newProducer(id)
+		producer, err := p.newProducer(ctx, id)
 		if err == nil {
 			err = producer.Close(p.finishing)
 		}
@@ -251,7 +261,7 @@ func (p *pipeline) newReader(nth int) (*Reader, error) {
 		if !found || (fenced && len(unstable.ids) == 0) {
 			return r, err
 		}
-		if err := p.fence(unstable.ids); err != nil {
+		if err := p.fence(p.working, unstable.ids); err != nil {
 			return nil, err
 		}
 	}
@@ -261,9 +271,7 @@ func (p *pipeline) newReader(nth int) (*Reader, error) {
 func (p *pipeline) work() error {
 	defer func() {
 		for _, w := range p.workers {
-			if w.reader != nil {
-				w.reader.Close()
-			}
+			w.close()
 		}
 	}()
 	if p.o.Load != nil && p.working.Err() == nil {
@@ -277,7 +285,11 @@ func (p *pipeline) work() error {
 	var workers sync.WaitGroup
 	for _, w := range p.workers {
 		workers.Go(w.land)
-		workers.Go(func() { p.guard(w.run) })
+		workers.Go(func() {
+			defer close(w.flights)
+			defer w.close()
+			p.guard(w.run)
+		})
 	}
 	workers.Wait()
 	return errPipelineDone
@@ -301,17 +313,21 @@ func (p *pipeline) guard(f func() error) {
 	err = f()
 }
 
-// release aborts the ongoing transactions, without waiting for handlers, and lets a successor begin.
-func (p *pipeline) release() (first error) {
+// release fences the workers that have not closed their producers, and lets a successor begin.
+func (p *pipeline) release() error {
+	var ids []string
 	for _, w := range p.workers {
-		first = cmp.Or(first, w.out.close(p.finishing))
+		if !w.isClosed.Load() {
+			ids = append(ids, w.out.producer.o.TransactionalID)
+		}
 	}
+	err := p.fence(p.finishing, ids)
 	p.store.pipelines.CompareAndDelete(p.o.Group, p)
 	close(p.released)
-	if isAny(first, stops) || isAny(first, fencings) { // Another producer or the next store ends the transaction.
+	if isAny(err, stops) { // The pipeline of the next store ends the transactions.
 		return nil
 	}
-	return first
+	return err
 }
 
 // patiently repeats attempt while the disk is full or the bucket is unavailable, until ctx ends. Other errors need the
@@ -355,19 +371,21 @@ const (
 // reads, calls the handler and commits, and land waits for the flushes of the commits.
 type pipelineWorker struct {
 	*pipeline
-	reader  *Reader
-	out     outlet
-	flights chan flight // commits that land has not taken yet
+	reader   *Reader
+	out      outlet
+	flights  chan flight // commits that land has not taken yet
+	isClosed atomic.Bool // it has no transaction, and begins none
 
 	// Only run uses the rest.
-	record Record
-	txn    *Txn // nil: none is ongoing
-	began  time.Time
-	count  int // of the records in txn
+	record  Record
+	handled int64 // the position after the last record of the present result whose handler has succeeded
+	txn     *Txn  // nil: none is ongoing
+	began   time.Time
+	count   int // of the records in txn
 	// countMax begins at 1, and doubles whenever a transaction reaches it. So a call makes progress even if
 	// a failing handler aborts the transaction within its first milliseconds.
 	countMax int
-	// timer sets out.isLate, so that a handler that suddenly slows down is noticed after one record. It does not replace
+	// timer clears out.isTimely, so that a handler that suddenly slows down is noticed after one record. It does not replace
 	// the clock, because a timer is late while all processors are busy.
 	timer        *time.Timer
 	moved        []*source // whose offsets the next commit includes
@@ -381,21 +399,20 @@ type flight = func(context.Context) error
 func newPipelineWorker(p *pipeline, producer *Producer) *pipelineWorker {
 	w := &pipelineWorker{pipeline: p, flights: make(chan flight, pipelineFlightsMax-1), countMax: 1}
 	w.out.init(p, producer)
-	w.timer = time.AfterFunc(pipelineInterval, func() { w.out.isLate.Store(true) })
+	w.timer = time.AfterFunc(pipelineInterval, func() { w.out.isTimely.Store(false) })
 	w.timer.Stop()
 	return w
 }
 
 // run handles records until the pipeline stops, or with StopAtEnd until it has committed the last one.
 func (w *pipelineWorker) run() error {
-	defer close(w.flights)
-	defer w.timer.Stop()
 	var ends loopEnds
 	for {
 		found, err := w.fetch()
 		if err != nil {
 			return err
 		}
+		w.out.now = 0 // The input may be newer.
 		if w.o.StopAtEnd {
 			ends.note(w.reader, w.reader.results)
 		}
@@ -404,13 +421,28 @@ func (w *pipelineWorker) run() error {
 				return err
 			}
 		}
-		isDry := !found || ends.areReached()
-		if isDry || (w.txn != nil && w.isOverdue()) {
+		isAtEnd := w.o.StopAtEnd && (!found || ends.areReached())
+		isDry := isAtEnd || !found || !slices.ContainsFunc(w.reader.results, hasMore)
+		if isDry || (w.txn != nil && w.timeLeft() <= 0) {
 			err = w.commit(isDry)
 		}
-		if err != nil || (isDry && w.o.StopAtEnd) {
+		if err != nil || isAtEnd {
 			return err
 		}
+	}
+}
+
+func hasMore(f FetchResult) bool { return f.NextOffset() < f.LastStable }
+
+// close aborts the ongoing transaction, if it can. Otherwise release fences the producer. A second call does nothing.
+func (w *pipelineWorker) close() {
+	w.timer.Stop()
+	if w.reader != nil {
+		w.reader.Close()
+	}
+	if !w.isClosed.Load() && w.out.endTransaction() == nil {
+		err := w.out.producer.Close(w.finishing)
+		w.isClosed.Store(err == nil || isAny(err, fencings))
 	}
 }
 
@@ -439,68 +471,79 @@ func (w *pipelineWorker) fetch() (found bool, err error) {
 
 // handleAll handles the records of one result, which was read from an offset.
 func (w *pipelineWorker) handleAll(s *source, f *Fetched, offset int64) error {
-	isFirst := true
-	for s.view.Reset(f); s.view.Next(); offset = s.view.Position {
-		d := s.view.Record()
+	s.view.Reset(f)
+	w.handled = offset
+	for hasRecord := s.view.Next(); hasRecord; {
 		if w.txn != nil && w.isFull() {
-			if err := w.commitBefore(s, d.Offset, false); err != nil {
+			if err := w.commitBefore(s, false); err != nil {
 				return err
 			}
 		}
-		if w.txn == nil {
-			if err := w.begin(); err != nil {
-				return err
-			}
-		} else if isFirst {
-			w.out.expireTime() // The input may be newer.
-		}
-		isFirst = false
-		w.noteMoved(s)
-		if err := w.handleOne(s, d); err != nil {
+		if err := w.begin(); err != nil {
 			return err
+		}
+		w.noteMoved(s)
+		var failure error
+		hasRecord, failure = w.handleSome(s)
+		if failure != nil {
+			return w.fail(s, failure)
 		}
 	}
 	if err := s.view.Err(); err != nil {
 		return errors.Join(fmt.Errorf("read %s: %w", s.TopicPartition, err), w.commit(true))
 	}
-	if s.view.Position != offset { // It has skipped markers or aborted records, which must not count as lag.
+	if s.view.Position != w.handled { // It has skipped markers or aborted records, which must not count as lag.
 		w.noteMoved(s)
 	}
 	return nil
 }
 
-// handleOne calls the handler for a record. If that fails before it has sent anything, the earlier records are committed.
-func (w *pipelineWorker) handleOne(s *source, d *batch.Record) error {
-	r := &w.record
+// handleSome calls the handler for the present record of a source and for the next ones, until it is time to look at
+// the clock. It reports whether the source has another record then. After an error, the source is at the failed one.
+func (w *pipelineWorker) handleSome(s *source) (hasRecord bool, err error) {
+	defer recoverInto(&err)
+	ctx, out, r, d := w.working, &w.out, &w.record, s.view.Record()
 	r.TopicPartition = s.TopicPartition
-	r.Offset, r.Timestamp, r.Key, r.Value, r.Headers = d.Offset, d.Timestamp, d.Key, d.Value, d.Headers
-	failure := w.call()
-	w.count++
-	hasSent, refusal := w.out.endRecord()
-	if failure == nil && refusal == nil {
-		return w.working.Err()
+	last := min(w.count+recordsPerClock, w.countMax)
+	for {
+		r.Offset, r.Timestamp, r.Key, r.Value, r.Headers = d.Offset, d.Timestamp, d.Key, d.Value, d.Headers
+		if err := w.handle(ctx, r, out.current()); err != nil {
+			probe(err)
+			return false, err
+		}
+		if out.refusal != nil {
+			return false, fmt.Errorf("the handler has ignored an error of Send: %w", out.refusal)
+		}
+		if err := ctx.Err(); err != nil {
+			return false, err
+		}
+		out.turn++
+		w.count++
+		w.handled = s.view.Position
+		hasRecord = s.view.Next()
+		if !hasRecord || w.count >= last || !out.isTimely.Load() {
+			return hasRecord, nil
+		}
 	}
-	if err := contextErr(w.caller); err != nil { // The handler has probably failed because of that.
-		return err
-	}
-	if failure == nil {
-		failure = fmt.Errorf("the handler has ignored an error of Send: %w", refusal)
-	}
-	failure = fmt.Errorf("the record at offset %d of topic %q, partition %d: %w", d.Offset, s.Topic, s.Index, failure)
-	if hasSent || w.count == 1 {
-		return failure
-	}
-	return errors.Join(failure, unlessCausedBy(w.working, w.commitBefore(s, d.Offset, true)))
 }
 
-func (w *pipelineWorker) call() (err error) {
-	defer recoverInto(&err)
-	err = w.handle(w.working, &w.record, w.out.current)
-	if err != nil {
-		probe(err)
+// fail returns the error for the record at which a source is. If its handler has sent nothing, it commits the earlier
+// records.
+func (w *pipelineWorker) fail(s *source, failure error) error {
+	if err := w.stopped(); err != nil { // The handler has probably failed because of that.
+		return err
 	}
-	return err
+	failure = fmt.Errorf("the record at offset %d of topic %q, partition %d: %w", s.view.Record().Offset, s.Topic, s.Index, failure)
+	hasSent := w.out.sentTurn == w.out.turn
+	w.out.turn++
+	if hasSent || w.count == 0 {
+		return failure
+	}
+	return errors.Join(failure, unlessCausedBy(w.working, w.commitBefore(s, true)))
 }
+
+// stopped returns an error if the context of the handlers, or that of RunPipeline, has ended.
+func (w *pipelineWorker) stopped() error { return cmp.Or(contextErr(w.caller), w.working.Err()) }
 
 func (w *pipelineWorker) noteMoved(s *source) {
 	if !s.isMoved {
@@ -509,14 +552,28 @@ func (w *pipelineWorker) noteMoved(s *source) {
 	}
 }
 
-// isFull reports whether the transaction takes no more records.
+// isFull reports whether the transaction takes no more records. Otherwise it makes sure that the timer runs. A
+// transaction of one record needs none, and setting it would wake another thread.
 func (w *pipelineWorker) isFull() bool {
-	return w.count >= w.countMax || w.out.isLate.Load() || (w.count%recordsPerClock == 0 && w.isOverdue())
+	if w.count >= w.countMax {
+		return true
+	}
+	left := w.timeLeft()
+	if left > 0 && !w.out.isTimely.Swap(true) {
+		w.timer.Reset(left)
+	}
+	return left <= 0
 }
 
-func (w *pipelineWorker) isOverdue() bool { return w.store.now().Sub(w.began) >= pipelineInterval }
+func (w *pipelineWorker) timeLeft() time.Duration {
+	return pipelineInterval - w.store.now().Sub(w.began).Abs() // Options.Now may go back.
+}
 
+// begin begins a transaction unless one is ongoing.
 func (w *pipelineWorker) begin() error {
+	if w.txn != nil {
+		return nil
+	}
 	err := w.patiently(w.working, func() (err error) {
 		w.txn, err = w.out.producer.Begin(w.working)
 		return err
@@ -526,15 +583,14 @@ func (w *pipelineWorker) begin() error {
 	}
 	w.began = w.store.now()
 	w.count = 0
-	w.out.use(w.txn)
-	w.timer.Reset(pipelineInterval)
+	w.out.beginTransaction(w.txn)
 	return nil
 }
 
-// commitBefore commits without the record that a source has just returned.
-func (w *pipelineWorker) commitBefore(s *source, offset int64, awaits bool) error {
+// commitBefore commits without the record at which a source is.
+func (w *pipelineWorker) commitBefore(s *source, awaits bool) error {
 	position := s.view.Position
-	s.view.Position = offset
+	s.view.Position = s.view.Record().Offset
 	err := w.commit(awaits)
 	s.view.Position = position
 	return err
@@ -546,20 +602,18 @@ func (w *pipelineWorker) commit(awaits bool) error {
 	if len(w.moved) == 0 {
 		return nil
 	}
-	if w.txn == nil {
-		if err := w.begin(); err != nil {
-			return err
-		}
+	if err := w.begin(); err != nil {
+		return err
 	}
 	t := w.txn
 	w.txn = nil
 	w.timer.Stop()
-	w.out.use(nil)
+	misuse := w.out.endTransaction()
 	if w.count >= w.countMax {
 		w.countMax *= 2
 	}
 	// A handler that has left its work because a context has ended may have returned nil.
-	if err := cmp.Or(contextErr(w.caller), w.working.Err()); err != nil {
+	if err := cmp.Or(misuse, w.stopped(), w.out.refusal); err != nil {
 		return err
 	}
 	moved := w.takeOffsets()

@@ -1,55 +1,56 @@
 package oncelog
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
-
-	"github.com/oncelog/oncelog/internal/basics/wait"
 )
 
 // Output takes the records that a handler of RunPipeline sends for one input record. It is valid until the handler
-// returns, and is safe for concurrent use until then.
+// returns, and is for one goroutine at a time. A handler that sends from several goroutines needs a lock.
 type Output struct{ outlet *outlet }
 
 // Send adds a record to the pipeline's transaction. It copies the message, and chooses the partition as Producer.Send
 // does. A message without a timestamp gets the present time, which may be a few milliseconds old.
 //
 // Send waits while the disk is full. Its errors are those of Txn.Send, and each of them ends the pipeline, even if the
-// handler ignores it. So does a call after the handler has returned. A worker uses its Outputs again in turn, so such a
-// call goes unnoticed if it happens to come during the handler of the 1,024th next record, or a multiple of that.
-func (o *Output) Send(topic string, m Message) error {
-	if o == nil || o.outlet == nil {
-		return errNoOutput
-	}
-	return o.outlet.send(o, topic, &m)
-}
+// handler ignores it. So does a call that overlaps another one, or comes after the handler has returned. A worker uses
+// 1,024 Outputs in turn, so a late call goes unnoticed if a later handler happens to have the same one.
+func (o *Output) Send(topic string, m Message) error { return o.send(topic, &m) }
 
 var (
-	errNoOutput    = errors.New("oncelog: this Output is not from RunPipeline; to test a handler, run it on a store with NewMemFS")
-	errOutputEnded = fmt.Errorf("%w: an Output was used after its handler had returned; send before the handler returns", ErrTxnEnded)
+	errNoOutput     = errors.New("oncelog: this Output is not from RunPipeline; to test a handler, run it on a store with NewMemFS")
+	errOutputMisuse = fmt.Errorf("%w: an Output was used after its handler had returned, or by two goroutines at once; "+
+		"send one record at a time, before the handler returns", ErrTxnEnded)
 )
 
 // outputsPerWorker is how many Outputs a worker uses in turn. An Output for each record would need an allocation.
 const outputsPerWorker = 1024
 
 // outlet is what the Outputs of one worker share. Only the outlet adds records to its producer, which has no linger
-// timer. So one lock replaces the producer's gate and the locks of its accumulators for a record that fits its batch.
+// timer. So a record that fits its batch needs neither the producer's gate nor the lock of its accumulator.
+//
+// A correct program uses an outlet on one goroutine at a time. A guard refuses any other use before it can damage a
+// batch. It takes one atomic operation for a record, because the four of a mutex would cost a sixth of the throughput.
+// Send holds the guard while it runs, and the worker holds it between its transactions.
 type outlet struct {
 	pipeline *pipeline
 	producer *Producer
-	isLate   atomic.Bool // the transaction is older than pipelineInterval
+	isTimely atomic.Bool // the worker's timer runs, so the transaction is younger than pipelineInterval
 
-	mu       sync.Mutex // guards the rest; the worker may read current without it
-	current  *Output    // of the handler that runs, or of the next one
-	turn     uint       // its index in outputs, modulo their number
-	txn      *Txn       // nil while the worker commits or waits
-	isClosed bool
-	hasSent  bool  // Send was called for the current record
-	refusal  error // its first error
-	now      int64 // for records without a timestamp; 0: read the clock
+	// The guard is free while these are equal. An attempt that fails never leaves, so all later ones fail too.
+	entered atomic.Uint32
+	left    uint32
+
+	txn      *Txn   // nil while the worker has the guard
+	turn     uint32 // the number of the record whose handler runs, or of the next one
+	sentTurn uint32 // of the last Send
+	refusal  error  // the first error of Send
+	now      int64  // for records without a timestamp; 0: read the clock
+
+	// The partitioners stay the same during a transaction.
+	recent       *partitioner
+	partitioners map[string]*partitioner
 
 	outputs [outputsPerWorker]Output
 }
@@ -57,89 +58,104 @@ type outlet struct {
 func (o *outlet) init(p *pipeline, producer *Producer) {
 	o.pipeline = p
 	o.producer = producer
+	o.partitioners = map[string]*partitioner{}
+	o.entered.Store(1)
 	for i := range o.outputs {
 		o.outputs[i].outlet = o
 	}
-	o.current = &o.outputs[0]
 }
 
-// use makes the records go into a transaction, or refuses them if that is nil.
-func (o *outlet) use(t *Txn) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
+func (o *outlet) enter() bool { return o.entered.Add(1) == o.left+1 }
+func (o *outlet) leave()      { o.left++ }
+
+// current returns the only Output that is valid.
+func (o *outlet) current() *Output { return &o.outputs[o.turn%outputsPerWorker] }
+
+// beginTransaction makes the records go into a transaction. It releases the guard.
+func (o *outlet) beginTransaction(t *Txn) {
 	o.txn = t
+	o.sentTurn = o.turn - 1
 	o.now = 0
-	o.isLate.Store(false)
+	o.recent = nil
+	clear(o.partitioners)
+	o.leave()
 }
 
-// expireTime makes the next record read the clock.
-func (o *outlet) expireTime() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.now = 0
-}
-
-// endRecord invalidates the current Output. It returns whether that was used, and its first error.
-func (o *outlet) endRecord() (hasSent bool, refusal error) {
-	o.mu.Lock()
-	hasSent, refusal = o.hasSent, o.refusal
-	o.hasSent = false
-	o.turn++
-	o.current = &o.outputs[o.turn%outputsPerWorker]
-	o.mu.Unlock()
-	return hasSent, refusal
-}
-
-// close refuses further records, and aborts the transaction. A handler may still be running.
-func (o *outlet) close(ctx context.Context) error {
-	err := wait.Lock(ctx, &o.mu)
-	if err == nil {
-		o.isClosed = true
-		o.mu.Unlock()
-		err = o.producer.Close(ctx)
-	}
-	if err != nil {
-		return fmt.Errorf("abort the transaction of %q: %w", o.producer.o.TransactionalID, err)
-	}
-	return nil
-}
-
-func (o *outlet) send(from *Output, topic string, m *Message) error {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if from != o.current || o.txn == nil {
-		o.pipeline.stop(errOutputEnded)
-		return errOutputEnded
-	}
-	o.hasSent = true
-	if o.isClosed {
-		return fmt.Errorf("the pipeline has stopped: %w", context.Cause(o.pipeline.working))
-	}
-	l, err := o.producer.accumulator(topic, nil, m)
-	if err != nil {
-		return o.refuse(topic, err)
-	}
-	if o.now == 0 || o.isLate.Load() {
-		o.now = l.now()
-	}
-	if l.addIfPlain(o.now, m) {
+// endTransaction takes the guard, unless the worker has it. After an error, another goroutine may be using the producer.
+func (o *outlet) endTransaction() error {
+	if o.txn == nil {
 		return nil
 	}
-	return o.sendSlowly(l.TopicPartition, m)
+	if !o.enter() {
+		return errOutputMisuse
+	}
+	o.txn = nil
+	o.isTimely.Store(false)
+	return nil
 }
 
-// sendSlowly takes the path of Txn.Send, which opens and appends batches and checks unusual records.
-func (o *outlet) sendSlowly(tp TopicPartition, m *Message) error {
+func (o *Output) send(topic string, m *Message) error {
+	if o == nil || o.outlet == nil {
+		return errNoOutput
+	}
+	to := o.outlet
+	if !to.enter() || o != to.current() {
+		to.pipeline.stop(errOutputMisuse)
+		return errOutputMisuse
+	}
+	to.sentTurn = to.turn
+	err := to.add(topic, m)
+	if err != nil {
+		err = to.refuse(topic, err)
+	}
+	to.leave()
+	return err
+}
+
+// add adds a record to the transaction. The caller holds the guard.
+func (o *outlet) add(topic string, m *Message) error {
+	if o.recent == nil || o.recent.topic != topic {
+		if err := o.turnTo(topic); err != nil {
+			return err
+		}
+	}
+	nth := 0
+	if len(o.recent.accumulators) > 1 {
+		nth = o.recent.choose(m)
+	}
+	if l := o.recent.accumulators[nth].Load(); l != nil {
+		if o.now == 0 || !o.isTimely.Load() {
+			o.now = l.now()
+		}
+		if l.addIfPlain(o.now, m) {
+			return nil
+		}
+	}
+	return o.addSlowly(nth, m)
+}
+
+// turnTo makes the partitioner of a topic the recent one.
+func (o *outlet) turnTo(topic string) (err error) {
+	o.recent = o.partitioners[topic]
+	if o.recent == nil {
+		o.recent, err = o.producer.partitionerOf(topic)
+		o.partitioners[topic] = o.recent
+	}
+	return err
+}
+
+// addSlowly takes the path of Txn.Send, which opens and appends batches and checks unusual records.
+func (o *outlet) addSlowly(nth int, m *Message) error {
 	o.now = 0 // Later records must not get an earlier time.
+	l, err := o.producer.accumulatorAt(o.recent, nth)
+	if err != nil {
+		return err
+	}
 	ctx := o.pipeline.working
-	err := o.pipeline.patiently(ctx, func() error {
-		_, err := o.producer.send(ctx, o.txn, "", &tp, m)
+	return o.pipeline.patiently(ctx, func() error {
+		_, err := o.producer.send(ctx, o.txn, "", &l.TopicPartition, m)
 		return err
 	})
-	if err != nil {
-		return o.refuse(tp.Topic, err)
-	}
-	return nil
 }
 
 // refuse records the error of a Send, so that it prevents the commit.

@@ -237,18 +237,31 @@ func TestRunPipeline_OutputAfterItsCall(t *testing.T) {
 	})
 }
 
-func TestRunPipeline_ConcurrentSends(t *testing.T) {
-	values := jobNames(50)
-	withPipelineBed(t, oncelog.Options{}, 1, values, func(t *testing.T, b pipelineBed) {
-		check(b.runToEnd(oncelog.PipelineOptions{}, func(ctx context.Context, r *oncelog.Record, out *oncelog.Output) error {
-			var senders sync.WaitGroup
-			for range 3 {
-				senders.Go(func() { check(copyRecord(ctx, r, out)) })
-			}
-			senders.Wait()
+// The first Send waits for a full disk, so the second one overlaps it.
+func TestRunPipeline_OverlappingSends(t *testing.T) {
+	if raceEnabled {
+		t.Skip("the race detector reports this mistake itself")
+	}
+	mem := oncelog.NewMemFS()
+	withPipelineBed(t, oncelog.Options{FS: mem, Direct: true}, 1, []string{"a"}, func(t *testing.T, b pipelineBed) {
+		err := b.runToEnd(oncelog.PipelineOptions{}, func(ctx context.Context, r *oncelog.Record, out *oncelog.Output) error {
+			check(out.Send("out", fullBatch))
+			mem.SetCapacity(mem.Used())
+			var sender sync.WaitGroup
+			sender.Go(func() {
+				for out.Send("out", fullBatch) == nil {
+				}
+			})
+			synctest.Wait()
+			_ = copyRecord(ctx, r, out)
+			sender.Wait()
+			mem.SetCapacity(0)
 			return nil
-		}))
-		wantOutput(t, b.Store, slices.Repeat(values, 3)...)
+		})
+		wantMentions(t, err, "two goroutines at once")
+		b.wantNoneOngoing()
+		check(b.runToEnd(oncelog.PipelineOptions{}, copyRecord))
+		b.wantOutput("a")
 	})
 }
 
@@ -343,7 +356,8 @@ func TestRunPipeline_SecondCallFencesFirst(t *testing.T) {
 		stop := b.start(oncelog.PipelineOptions{Workers: 4}, func(ctx context.Context, r *oncelog.Record, out *oncelog.Output) error {
 			check(out.Send("out", fullBatch))
 			<-resume
-			wantIs(t, copyRecord(ctx, r, out), txn.ErrProducerFenced)
+			wantIs(t, context.Cause(ctx), txn.ErrProducerFenced)
+			_ = out.Send("out", fullBatch)
 			return nil
 		})
 		began := time.Now()
