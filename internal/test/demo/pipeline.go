@@ -12,35 +12,35 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/test/pipeline"
 )
 
-// billing is the plan of the pipeline: each order becomes a bill.
-var billing = pipeline.Plan{
-	Seed:         1,
-	Input:        pipeline.Topic{Name: "shop-orders", Partitions: 4, Level: oncelog.DurabilityFsync},
-	Outputs:      []pipeline.Topic{{Name: "bills", Partitions: 3, Level: oncelog.DurabilityFsync}},
-	Workers:      4,
-	SegmentBytes: 4 << 20, ValueBytes: 300,
-}
-
 const (
+	ordersTopic = "shop-orders"
+	billsTopic  = "bills"
+	group       = "billing"
+	partitions  = 4 // of both topics
+
 	kills = 3
-	// batchBytes is small, so that most records of aborted transactions reach the logs.
-	batchBytes = 1 << 10
 	// jobVariable is the environment variable that passes a job to the process that will be killed.
 	jobVariable = "ONCELOG_DEMO_JOB"
 )
 
+// billing has the options of the pipeline.
+var billing = oncelog.PipelineOptions{Group: group, Topic: ordersTopic, Workers: partitions, StopAtEnd: true}
+
+// bill is the handler of the pipeline. A bill has the key of its order.
+func bill(_ context.Context, order *oncelog.Record, out *oncelog.Output) error {
+	return out.Send(billsTopic, oncelog.Message{Key: order.Key, Value: order.Value})
+}
+
 // job is the pipeline's work in one process.
 type job struct {
-	Dir    string // has the store, and the notes in which the workers record each acknowledgement
+	Dir    string // has the store
 	Orders int64
 	Round  int // the number of the process
 }
 
-func (j job) data() string  { return filepath.Join(j.Dir, "data") }
-func (j job) notes() string { return filepath.Join(j.Dir, "notes") }
+func (j job) data() string { return filepath.Join(j.Dir, "data") }
 
 // demonstrate runs the pipeline through its kills to the end, and prints what happens.
 func (j job) demonstrate(ctx context.Context, out io.Writer) error {
@@ -53,11 +53,11 @@ func (j job) demonstrate(ctx context.Context, out io.Writer) error {
 			return err
 		}
 		began := time.Now()
-		err := j.withRun(ctx, func(run *pipeline.Run) error {
+		err := j.withStore(ctx, func(store *oncelog.Store) error {
 			took := time.Since(began)
-			c, err := j.check(ctx, run.Store, false)
+			c, err := j.check(ctx, store, false)
 			if err == nil {
-				fmt.Fprintf(out, "   kill -9 after %s bills: recovered in %d ms, with all %s acknowledged commits\n", number(c.Offsets), took.Milliseconds(), number(c.Acked))
+				fmt.Fprintf(out, "   kill -9 after %s committed bills: recovered in %d ms\n", number(c.Done), took.Milliseconds())
 			}
 			return err
 		})
@@ -70,34 +70,40 @@ func (j job) demonstrate(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	fmt.Fprintf(out, "\n2. The pipeline finishes, and each order has exactly one bill.\n")
-	fmt.Fprintf(out, "   %s orders, %s bills, %d lost, %d duplicated\n", number(c.In), number(c.Committed), c.Lost, c.Doubled)
-	fmt.Fprintf(out, "   Consumers do not see the %s bills of transactions that were killed or aborted on purpose.\n", number(c.Uncommitted-c.Committed))
+	fmt.Fprintf(out, "   %s orders, %s bills, %d lost, %d duplicated\n", number(c.Orders), number(c.Bills), c.Lost, c.Doubled)
+	if c.Hidden > 0 {
+		fmt.Fprintf(out, "   Consumers do not see the %s bills of the transactions that were killed.\n", number(c.Hidden))
+	}
 	return nil
 }
 
-// withRun opens the store, which recovers it, and closes it after use.
-func (j job) withRun(ctx context.Context, use func(*pipeline.Run) error) error {
-	notes, err := pipeline.OpenNotes(j.notes())
-	if err != nil {
-		return err
-	}
+// withStore opens the store, which recovers it, and closes it after use.
+func (j job) withStore(ctx context.Context, use func(*oncelog.Store) error) error {
 	store, err := oncelog.Open(j.data(), oncelog.Options{})
 	if err != nil {
-		return errors.Join(err, notes.Close())
+		return err
 	}
-	run := &pipeline.Run{Plan: &billing, Store: store, Notes: notes, Round: j.Round, BatchBytes: batchBytes}
-	ctx = context.WithoutCancel(ctx)
-	return errors.Join(use(run), run.Close(ctx), store.Close(ctx), notes.Close())
+	return errors.Join(use(store), store.Close(context.WithoutCancel(ctx)))
 }
 
-// feed appends the orders.
+// feed creates the topics, and appends the same number of orders to each partition.
 func (j job) feed(ctx context.Context) error {
-	return j.withRun(ctx, func(run *pipeline.Run) error {
-		err := billing.MakeTopics(ctx, run.Store)
-		for n := 0; n < billing.Input.Partitions && err == nil; n++ {
-			err = run.Feed(ctx, n, j.Orders/int64(billing.Input.Partitions), func(int64) bool { return true })
+	return j.withStore(ctx, func(store *oncelog.Store) error {
+		for _, name := range []string{ordersTopic, billsTopic} {
+			if err := store.CreateTopic(ctx, name, oncelog.TopicConfig{Partitions: partitions}); err != nil {
+				return err
+			}
 		}
-		return err
+		producer, err := store.NewProducer(ctx, oncelog.ProducerOptions{})
+		if err != nil {
+			return err
+		}
+		value := make([]byte, 300)
+		for n := int64(0); n < j.Orders && err == nil; n++ {
+			tp := oncelog.TopicPartition{Topic: ordersTopic, Index: int32(n % partitions)}
+			_, err = producer.SendTo(ctx, tp, oncelog.Message{Key: fmt.Append(nil, "order-", n), Value: value})
+		}
+		return errors.Join(err, producer.Close(ctx))
 	})
 }
 
@@ -120,7 +126,7 @@ func (j job) crash(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// workUntilKilled bills orders until the share of its round is committed. The process then sends
+// workUntilKilled bills orders until a worker has handled the share of its round. The process then sends
 // SIGKILL to itself while the workers are running. A signal from the parent could come too late.
 func workUntilKilled(ctx context.Context, encoded string) error {
 	var j job
@@ -131,57 +137,76 @@ func workUntilKilled(ctx context.Context, encoded string) error {
 	if err != nil {
 		return err
 	}
-	return j.withRun(ctx, func(run *pipeline.Run) error {
-		if err := run.TakeOver(ctx); err != nil {
-			return err
-		}
-		failed := make(chan error, 1)
-		go func() { failed <- run.Work(ctx) }()
-		for billed := int64(0); billed < j.Orders*int64(j.Round)/(kills+1); {
-			select {
-			case err := <-failed:
-				return err
-			case <-time.After(time.Millisecond):
+	last := j.Orders / partitions * int64(j.Round) / (kills + 1)
+	return j.withStore(ctx, func(store *oncelog.Store) error {
+		return store.RunPipeline(ctx, billing, func(ctx context.Context, order *oncelog.Record, out *oncelog.Output) error {
+			if order.Offset > last {
+				return self.Kill()
 			}
-			billed = 0
-			for n := range billing.Input.Partitions {
-				billed += run.Done(n)
-			}
-		}
-		return self.Kill()
+			return bill(ctx, order, out)
+		})
 	})
 }
 
 // finish bills the remaining orders, and checks the result.
-func (j job) finish(ctx context.Context) (c pipeline.Counts, err error) {
-	err = j.withRun(ctx, func(run *pipeline.Run) error {
-		run.Drain = true
-		if err := run.TakeOver(ctx); err != nil {
+func (j job) finish(ctx context.Context) (c counts, err error) {
+	err = j.withStore(ctx, func(store *oncelog.Store) error {
+		if err := store.RunPipeline(ctx, billing, bill); err != nil {
 			return err
 		}
-		if err := run.Work(ctx); err != nil {
-			return err
-		}
-		c, err = j.check(ctx, run.Store, true)
+		c, err = j.check(ctx, store, true)
 		return err
 	})
 	return c, err
 }
 
-// check compares the store with what the workers have noted. Once the pipeline has finished, each order
-// must also have exactly one bill.
-func (j job) check(ctx context.Context, store *oncelog.Store, finished bool) (c pipeline.Counts, err error) {
-	notes, err := pipeline.ReadNotes(j.notes())
+// counts describes a store.
+type counts struct {
+	Orders  int64
+	Done    int64 // orders below the committed offsets
+	Bills   int64 // that a consumer sees at ReadCommitted
+	Hidden  int64 // bills that it does not see
+	Lost    int64 // orders without a bill
+	Doubled int64 // additional bills of the same order
+}
+
+// check returns an error if an order is missing or has several bills. Once the pipeline has finished, each order must
+// also have a bill. Before that, a killed transaction may still hide the committed bills behind it.
+func (j job) check(ctx context.Context, store *oncelog.Store, finished bool) (c counts, err error) {
+	scan := func(topic string, isolation oncelog.Isolation, each func(key string)) error {
+		reader, err := store.NewReader(oncelog.ReaderOptions{Topic: topic, Isolation: isolation})
+		if err != nil {
+			return err
+		}
+		defer reader.Close()
+		return reader.Scan(ctx, func(r *oncelog.Record) error {
+			each(string(r.Key))
+			return nil
+		})
+	}
+	billsOf := map[string]int64{}
+	offsets, err := store.Groups().FetchAll(ctx, nil, group, false)
+	err = errors.Join(err, scan(billsTopic, oncelog.ReadUncommitted, func(string) { c.Hidden++ }))
+	err = errors.Join(err, scan(billsTopic, oncelog.ReadCommitted, func(key string) {
+		billsOf[key]++
+		c.Bills++
+		c.Hidden--
+	}))
+	err = errors.Join(err, scan(ordersTopic, oncelog.ReadCommitted, func(key string) {
+		c.Orders++
+		c.Lost += max(1-billsOf[key], 0)
+		c.Doubled += max(billsOf[key]-1, 0)
+	}))
 	if err != nil {
 		return c, err
 	}
-	state, err := billing.ReadState(ctx, store)
-	if err != nil {
-		return c, err
+	for _, committed := range offsets {
+		c.Done += committed.Offset
 	}
-	c = state.Count(notes)
-	if finished && (c.In != j.Orders || c.Offsets != c.In || c.Committed != c.In || c.Lost > 0 || c.Doubled > 0) {
+	isSound := c.Orders == j.Orders && c.Doubled == 0 && c.Bills+c.Hidden >= c.Done
+	isComplete := c.Done == c.Orders && c.Bills == c.Orders && c.Lost == 0
+	if !isSound || (finished && !isComplete) {
 		return c, fmt.Errorf("the %d orders were not billed exactly once: %+v", j.Orders, c)
 	}
-	return c, billing.Check(state, notes, finished)
+	return c, nil
 }

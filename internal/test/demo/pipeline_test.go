@@ -74,18 +74,25 @@ func TestPipeline_InKafkaDirectory(t *testing.T) {
 	}
 }
 
-// TestPipeline_ReportsLostBills shows that the demonstration fails if its claim is false.
-func TestPipeline_ReportsLostBills(t *testing.T) {
+// TestPipeline_ReportsWrongBills shows that the demonstration fails if its claim is false.
+func TestPipeline_ReportsWrongBills(t *testing.T) {
 	ctx, j := t.Context(), job{Dir: t.TempDir(), Orders: 400}
 	must(t, j.demonstrate(ctx, io.Discard))
 	store, err := oncelog.Open(j.data(), oncelog.Options{})
 	must(t, err)
 	defer func() { must(t, store.Close(ctx)) }()
-	must(t, store.DeleteTopic(ctx, "bills"))
+	must(t, store.DeleteTopic(ctx, billsTopic))
+	must(t, store.CreateTopic(ctx, billsTopic, oncelog.TopicConfig{}))
 	if _, err := j.check(ctx, store, false); err == nil {
-		t.Error("the check after a kill accepts that acknowledged commits are missing")
+		t.Error("the check after a kill accepts that committed bills are missing")
 	}
 	if _, err := j.check(ctx, store, true); err == nil || !strings.Contains(err.Error(), "Lost:400") {
 		t.Errorf("the last check returns %v, want 400 lost bills", err)
+	}
+	for _, other := range []string{"first", "second"} {
+		must(t, store.RunPipeline(ctx, oncelog.PipelineOptions{Group: other, Topic: ordersTopic, StopAtEnd: true}, bill))
+	}
+	if _, err := j.check(ctx, store, false); err == nil || !strings.Contains(err.Error(), "Doubled:400") {
+		t.Errorf("the check returns %v, want 400 duplicated bills", err)
 	}
 }

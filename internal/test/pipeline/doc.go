@@ -12,5 +12,5 @@
 // store's answers to Notes, which outlive the process. A State is the content of a
 // directory at both isolation levels, and Check compares it with the notes.
 //
-// Tests kill processes during this work, and `make run` demonstrates it.
+// Tests kill processes during this work.
 package pipeline
