@@ -25,6 +25,7 @@ simulators=(
 	"./internal/test/txnsim -txnsim.duration=PART $paths"
 	"./internal/test/queuesim -queuesim.duration=PART $paths"
 	"./internal/test/producersim -producersim.duration=PART"
+	"./internal/test/pipelinesim -pipelinesim.duration=PART"
 	"./internal/test/tiersim -tiersim.duration=PART"
 	"./internal/test/clustersim -clustersim.duration=PART -clustersim.stories=$((1 + seconds / 240)) -overlap=${OVERLAP:-0}"
 	"./internal/cluster/replica -run Histories -seed=$(date +%s) -seeds=$((20 + seconds / 4))"

@@ -1,0 +1,27 @@
+// Package pipelinesim tests that Store.RunPipeline processes each record exactly once while its commits overlap. It
+// runs the workload of package totals, whose handler keeps state, on a file system in memory.
+//
+// A history has a few lives of a store, and each life has a few rounds. In a round, a call with a random number of
+// workers runs while transactions add input, and a consumer follows the output. At a random file operation or record,
+// one event strikes: a crash, a failed sync, a full disk, a second call, an error of the handler, the end of the
+// context, or a new input partition. A life ends with a kill or a power loss, and sometimes with Close. Stores with os
+// durability, or with such an input, lose no power.
+//
+// Each call checks the store in its Load, so after every event and before any record is handled again:
+//
+//   - Each committed input record below the group's offset has exactly one output, in order, and no other has any.
+//     The totals are those of these records.
+//   - No transaction of a former worker is ongoing.
+//   - The output that the consumer has seen at ReadCommitted is still there.
+//   - If a call with StopAtEnd has returned nil, all input from before that call has its output. Often the disk dies
+//     at the moment of that return.
+//
+// Also, no call sees a record twice, and a call returns an error only if its event explains that.
+//
+// The real goroutines run on the simulated clock of package synctest. That clock stands still while a goroutine waits
+// for a mutex, so a slow sync yields the processor instead of sleeping. The test counts the commits that were not
+// durable when their worker handled the next record, and fails if there were none.
+//
+// A seed fixes the store and the events, but not the records or the order of the goroutines. Add -count=1000 to
+// repeat a failure. The test leaves out clusters, tiered storage and timeouts of transactions.
+package pipelinesim
