@@ -55,7 +55,7 @@ DATABASE_TAGS = $(TAGS) libsqlite3
 # The flag that builds with the seeded bugs, and the packages in which make test-bugs looks for them.
 BUGS = -overlay '$(CURDIR)/bin/bugs/overlay.json'
 BUG_TESTS = ./internal/cluster/raftlog ./internal/partition/wal/buffer ./internal/cluster/replica ./broker/internal/membership \
-	$(addprefix ./internal/test/,sim txnsim queuesim producersim tiersim clustersim liveness stress kill)
+	$(addprefix ./internal/test/,sim txnsim queuesim producersim pipelinesim tiersim clustersim liveness stress kill)
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 ##@ More tests
@@ -114,7 +114,7 @@ stress-fallbacks: ## the stress test on the disk of TMPDIR, without each optiona
 
 kill: bugs ## kill -9 a process that appends to a real disk KILLS (300) times, and as often one that writes a single log, or runs a pipeline or a worker pool
 	$(GO) test -count=1 -tags '$(TAGS) plant' $(BUGS) -timeout 20m -run Planted ./internal/test/kill
-	$(GO) test -count=1 -tags $(TAGS) -timeout 0 -v -run '^(TestKill|TestOwnLog|TestPipeline|TestPool|TestFailedJournal)$$' ./internal/test/kill -kill.rounds=$(KILLS) -kill.dir=$(KILLDIR) -share.bytes=$(SHARE) -overlap=$(OVERLAP) -many.cores=$(MANYCORES)
+	$(GO) test -count=1 -tags $(TAGS) -timeout 0 -v -run '^(TestKill|TestOwnLog|TestPipeline|TestRunPipeline|TestPool|TestFailedJournal)$$' ./internal/test/kill -kill.rounds=$(KILLS) -kill.dir=$(KILLDIR) -share.bytes=$(SHARE) -overlap=$(OVERLAP) -many.cores=$(MANYCORES)
 
 kill-sql: bugs ## kill and pause processes that write to a database and a store SQLKILLS (60) times, and compare the two
 	@scripts/install-databases.sh

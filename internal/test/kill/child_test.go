@@ -134,6 +134,8 @@ func runChild(what string) int {
 		switch what {
 		case pipelines:
 			err = runPipeline(context.Background(), line)
+		case runningTotals:
+			err = runTotals(context.Background(), line)
 		case ownLogs:
 			err = runOwnLog(context.Background(), line)
 		case failingJournals:

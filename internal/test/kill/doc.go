@@ -15,7 +15,8 @@
 // A second test runs a pipeline that consumes, transforms and produces in transactions,
 // and checks that each record was processed exactly once. Its work and its checks are in
 // package pipeline. A third one does the same for a worker pool, on a store and on a cluster.
-// A fourth one kills the writer of a log without a store.
+// A fourth one kills the writer of a log without a store. TestRunPipeline kills a process that calls
+// Store.RunPipeline with the workload of package totals.
 //
 // TestFailedJournal fails a sync of the journal during a commit. The child then deletes a topic and
 // tries to reopen partitions until it is killed, and every transaction must be whole or absent.
