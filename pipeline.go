@@ -85,9 +85,11 @@ func (o *PipelineOptions) validate() error {
 // use the transactional ids "oncelog-pipeline-GROUP-0", "oncelog-pipeline-GROUP-1" and so on.
 //
 // While the disk is full or the bucket is unavailable, the pipeline logs that to Options.Logger, or else to slog.Default,
-// and waits. If a transaction times out meanwhile, the call ends. It also returns ErrInvalidOptions, ErrUnknownPartition
-// for a missing topic, and the errors of NewProducer, Reader.Next and Txn.Commit. After any of them, including
-// ErrOutcomeUnknown, it is safe to call RunPipeline again.
+// and waits. If a transaction times out meanwhile, the call ends. A partition that fails ends it too, except that a commit
+// that is already decided waits for Store.Reopen, as Txn.Commit does.
+//
+// RunPipeline also returns ErrInvalidOptions, ErrUnknownPartition for a missing topic, and the errors of NewProducer,
+// Reader.Next and Txn.Commit. After any error, including ErrOutcomeUnknown, it is safe to call it again.
 func (s *Store) RunPipeline(ctx context.Context, o PipelineOptions, handle func(ctx context.Context, record *Record, out *Output) error) error {
 	// A call that cannot run must not fence one that is running.
 	if err := o.validate(); err != nil {
@@ -151,17 +153,26 @@ func (p *pipeline) run() error {
 	}()
 	<-p.working.Done()
 	defer time.AfterFunc(stopGrace, abandon).Stop()
-	select {
-	case <-ended:
-	case <-time.After(stragglerTime):
-	}
+	endsSoon(ended)
 	unclean := p.release()
 	select {
 	case <-ended:
-	case <-p.finishing.Done():
-		unclean = cmp.Or(unclean, errStillRunning)
+	case <-p.finishing.Done(): // That ends every wait for the store.
+		if !endsSoon(ended) {
+			unclean = errors.Join(unclean, errStillRunning)
+		}
 	}
 	return p.result(unclean)
+}
+
+// endsSoon waits until a channel is closed, for at most stragglerTime, and reports whether it is.
+func endsSoon(ended <-chan struct{}) bool {
+	select {
+	case <-ended:
+		return true
+	case <-time.After(stragglerTime):
+		return false
+	}
 }
 
 // result returns the error of a pipeline that has stopped. unclean is the error of the stop itself, or nil.
@@ -324,8 +335,11 @@ func (p *pipeline) release() error {
 	err := p.fence(p.finishing, ids)
 	p.store.pipelines.CompareAndDelete(p.o.Group, p)
 	close(p.released)
-	if isAny(err, stops) { // The pipeline of the next store ends the transactions.
+	switch {
+	case err == nil, isAny(err, stops): // The pipeline of the next store ends the transactions.
 		return nil
+	case p.finishing.Err() != nil:
+		return fmt.Errorf("the store has not ended a transaction within %v of the stop, so the next call does that: %w", stopGrace, err)
 	}
 	return err
 }

@@ -481,6 +481,29 @@ func TestRunPipeline_FullDisk(t *testing.T) {
 	}
 }
 
+// A write to the output fails. After Reopen, the next call on the same store continues.
+func TestRunPipeline_FailedPartition(t *testing.T) {
+	var isBroken atomic.Bool
+	files := faultfs.New(oncelog.NewMemFS(), faultfs.Plan{Hook: func(op faultfs.Op) error {
+		if isBroken.Load() && op.Kind == faultfs.Write && strings.Contains(op.Name, "out-0") {
+			return errors.New("input/output error")
+		}
+		return nil
+	}})
+	values := jobNames(20)
+	withPipelineBed(t, oncelog.Options{FS: files, Direct: true}, 1, values, func(t *testing.T, b pipelineBed) {
+		err := b.runToEnd(oncelog.PipelineOptions{}, func(ctx context.Context, r *oncelog.Record, out *oncelog.Output) error {
+			isBroken.Store(r.Offset >= 10)
+			return copyRecord(ctx, r, out)
+		})
+		wantMentions(t, err, "input/output error")
+		isBroken.Store(false)
+		check(b.Reopen(t.Context(), oncelog.TopicPartition{Topic: "out"}))
+		check(b.runToEnd(oncelog.PipelineOptions{}, copyRecord))
+		b.wantOutput(values...)
+	})
+}
+
 // While a flush hangs, a worker goes on for a few transactions only, and none of them is visible.
 func TestRunPipeline_OverlapIsBounded(t *testing.T) {
 	var hangs atomic.Bool
