@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -55,7 +54,8 @@ func (o *PipelineOptions) validate() error {
 //
 // A transaction ends when the input runs dry, or with the first record that ends after 2 ms. The next one begins while
 // the last ones are flushed. So after a crash, handle sees the records of several transactions again, and its
-// effects outside the store must be idempotent. A transaction times out after a minute, so handle must take less.
+// effects outside the store must be idempotent. A transaction times out a minute after it has first written to a
+// partition, which ends the call, so handle should take less.
 //
 // # State
 //
@@ -104,10 +104,13 @@ func (s *Store) RunPipeline(ctx context.Context, o PipelineOptions, handle func(
 	if err == nil {
 		err = p.run()
 	}
-	if err != nil {
-		return fmt.Errorf("pipeline of group %q: %w", o.Group, err)
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, ErrClosed) && s.hasStopped():
+		return fmt.Errorf("pipeline of group %q: its store has stopped: %w", o.Group, err)
 	}
-	return nil
+	return fmt.Errorf("pipeline of group %q: %w", o.Group, err)
 }
 
 // pipeline is one call of RunPipeline; see docs/internals/decisions/pipeline.md.
@@ -351,8 +354,7 @@ func (p *pipeline) patiently(ctx context.Context, attempt func() error) error {
 	if !isShortage(err) {
 		return err
 	}
-	logger := cmp.Or(p.store.options.Logger, slog.Default())
-	logger.Warn("a pipeline cannot go on, and will try again", "group", p.o.Group, "topic", p.o.Topic, "error", err)
+	p.store.warnings().Warn("a pipeline cannot go on, and will try again", "group", p.o.Group, "topic", p.o.Topic, "error", err)
 	shortage := err
 	for isShortage(err) {
 		if ended := wait.Sleep(ctx, retryPause); ended != nil {

@@ -7,7 +7,8 @@ import (
 )
 
 // Output takes the records that a handler of RunPipeline sends for one input record. It is valid until the handler
-// returns, and is for one goroutine at a time. A handler that sends from several goroutines needs a lock.
+// returns, and is for one goroutine at a time. A handler that sends from several goroutines needs a lock, and must wait
+// for them, because its record counts as done when it returns nil.
 type Output struct{ outlet *outlet }
 
 // Send adds a record to the pipeline's transaction. It copies the message, and chooses the partition as Producer.Send
@@ -21,7 +22,7 @@ func (o *Output) Send(topic string, m Message) error { return o.send(topic, &m) 
 var (
 	errNoOutput     = errors.New("oncelog: this Output is not from RunPipeline; to test a handler, run it on a store with NewMemFS")
 	errOutputMisuse = fmt.Errorf("%w: an Output was used after its handler had returned, or by two goroutines at once; "+
-		"send one record at a time, before the handler returns", ErrTxnEnded)
+		"this record is not sent, although its input may be committed; send one record at a time, before the handler returns", ErrTxnEnded)
 )
 
 // outputsPerWorker is how many Outputs a worker uses in turn. An Output for each record would need an allocation.

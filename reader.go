@@ -226,7 +226,8 @@ func (s *Store) newReader(ctx context.Context, o ReaderOptions, share partitionS
 //
 // It includes every record that was committed before the call, and may include later ones. A Reader stops at the oldest
 // ongoing transaction, and hides the committed records behind it. So ReadTopic first waits for the transactions that are
-// ongoing in the topic, at worst until they time out. Do not call it while you have one there yourself, as a handler may.
+// ongoing in the topic, at worst until they time out. It logs a long wait to Options.Logger, or else to slog.Default.
+// Do not call it while you have a transaction in the topic yourself, as the handler of a pipeline may.
 //
 // It returns the first error of each, and the errors of NewReader and Reader.Records. In a read-only store, an ongoing
 // transaction never ends, so it returns ErrReadOnly if there is one.
@@ -265,8 +266,21 @@ func (s *Store) awaitStable(ctx context.Context, l *log.Log, end int64) error {
 	if s.options.ReadOnly {
 		return fmt.Errorf("%w, and a transaction was ongoing at offset %d when it was opened; open it again later, or use a Reader", ErrReadOnly, f.LastStable)
 	}
-	return s.closedCause(l.Partition(), l, l.Wait(ctx, log.FrontierLastStable, end))
+	tp := l.Partition()
+	briefly, cancel := context.WithTimeout(ctx, stableWarnTime)
+	defer cancel()
+	if l.Wait(briefly, log.FrontierLastStable, end) == nil {
+		return nil
+	}
+	if u, held, _ := s.Undecided(tp); held && briefly.Err() != nil && ctx.Err() == nil { // Wait returns any error.
+		s.warnings().Warn("ReadTopic waits for an ongoing transaction; if its program has crashed, a new producer with its id aborts it",
+			"partition", tp.String(), "transactional_id", u.TransactionalID)
+	}
+	return s.closedCause(tp, l, l.Wait(ctx, log.FrontierLastStable, end))
 }
+
+// stableWarnTime is how long ReadTopic waits for a transaction before it logs that.
+const stableWarnTime = 3 * time.Second
 
 // join keeps the offsets of the group from expiring while the reader is open, even if there is
 // nothing new to commit. −1 ends that.

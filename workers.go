@@ -1,9 +1,11 @@
 package oncelog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"runtime/debug"
 	"strconv"
 	"strings"
@@ -42,6 +44,9 @@ func (s *Store) longestTransaction() time.Duration {
 	}
 	return 15 * time.Minute
 }
+
+// warnings returns the logger for waits that the program would otherwise not notice.
+func (s *Store) warnings() *slog.Logger { return cmp.Or(s.options.Logger, slog.Default()) }
 
 // stopGrace is how long a pool or a pipeline waits for handlers and the store after it has ended the handlers' contexts.
 const stopGrace = 5 * time.Second

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -32,7 +34,7 @@ type pipelineBed struct {
 // withPipelineBed runs a test in a synctest bubble. The values are in the first of the input's partitions.
 func withPipelineBed(t *testing.T, o oncelog.Options, partitions int, values []string, test func(*testing.T, pipelineBed)) {
 	synctest.Test(t, func(t *testing.T) {
-		o.Logger = slog.New(slog.DiscardHandler)
+		o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 		if !o.Direct {
 			o.JournalBytes = 4 << 20 // The default makes the tests slow.
 		}
@@ -452,6 +454,28 @@ func TestRunPipeline_StopsAtEndDespiteAppends(t *testing.T) {
 	})
 }
 
+// The input loses records that the pipeline has not read, and is then replaced by a new topic.
+func TestRunPipeline_InputIsTrimmedAndReplaced(t *testing.T) {
+	withPipelineBed(t, oncelog.Options{}, 1, []string{"a"}, func(t *testing.T, b pipelineBed) {
+		ctx := t.Context()
+		check(b.runToEnd(oncelog.PipelineOptions{}, copyRecord))
+		mustAppend(t, b.Store, partition(0), "deleted", "b")
+		must(must(b.Find(partition(0))).DeleteRecords(ctx, 2))
+		check(b.runToEnd(oncelog.PipelineOptions{}, copyRecord))
+
+		mustAppend(t, b.Store, partition(0), "of the old topic")
+		err := b.runToEnd(oncelog.PipelineOptions{}, func(ctx context.Context, r *oncelog.Record, out *oncelog.Output) error {
+			check(b.DeleteTopic(ctx, "t"))
+			check(b.CreateTopic(ctx, "t", oncelog.TopicConfig{}))
+			mustAppend(t, b.Store, partition(0), "c", "d", "e", "f", "g")
+			return copyRecord(ctx, r, out)
+		})
+		wantIs(t, err, oncelog.ErrUnknownPartition)
+		check(b.runToEnd(oncelog.PipelineOptions{}, copyRecord))
+		b.wantOutput("a", "b", "c", "d", "e", "f", "g")
+	})
+}
+
 func TestRunPipeline_FullDisk(t *testing.T) {
 	for _, direct := range []bool{false, true} {
 		for _, size := range []int{1, 20_000} {
@@ -478,6 +502,28 @@ func TestRunPipeline_FullDisk(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+func TestRunPipeline_WaitsForBucket(t *testing.T) {
+	for _, stopsAtEnd := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			k := newReadBed(t)
+			b, values := pipelineBed{k.Store, t}, jobNames(20)
+			check(b.CreateTopic(t.Context(), "out", oncelog.TopicConfig{}))
+			for _, value := range values {
+				mustAppend(t, b.Store, partition(0), value)
+			}
+			k.offload()
+			k.bucket.SetFaults(func(membucket.Request) membucket.Fault { return membucket.Fault{Err: membucket.ErrInjected} })
+			stop := b.start(oncelog.PipelineOptions{StopAtEnd: stopsAtEnd}, copyRecord)
+			time.Sleep(20 * time.Second)
+			b.wantOutput()
+			k.bucket.SetFaults(nil)
+			time.Sleep(20 * time.Second)
+			wantIs(t, stop(), nil)
+			b.wantOutput(values...)
+		})
 	}
 }
 
@@ -558,8 +604,9 @@ func TestRunPipeline_NoAllocationForRecords(t *testing.T) {
 }
 
 func TestReadTopic_WaitsForOlderTransactions(t *testing.T) {
-	mem := oncelog.NewMemFS()
-	withPipelineBed(t, oncelog.Options{FS: mem}, 1, []string{"first"}, func(t *testing.T, b pipelineBed) {
+	mem, log := oncelog.NewMemFS(), &poolBed{t: t}
+	defer log.wantLogged("transactional_id=older")
+	withPipelineBed(t, oncelog.Options{FS: mem, Logger: slog.New(slog.NewTextHandler(log, nil))}, 1, []string{"first"}, func(t *testing.T, b pipelineBed) {
 		var got []string
 		each := func(r *oncelog.Record) error {
 			got = append(got, string(r.Value))
@@ -568,7 +615,7 @@ func TestReadTopic_WaitsForOlderTransactions(t *testing.T) {
 		older := leaveOngoing(t, b.Store, "older", "t", "aborted")
 		mustAppend(t, b.Store, partition(0), "behind")
 
-		limited, cancel := context.WithTimeout(t.Context(), time.Second)
+		limited, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		wantIs(t, b.ReadTopic(limited, "t", each), context.DeadlineExceeded)
 		wantIs(t, b.ReadTopic(t.Context(), "none", each), oncelog.ErrUnknownPartition)
