@@ -124,15 +124,21 @@ func (o *outlet) add(topic string, m *Message) error {
 	if len(o.recent.accumulators) > 1 {
 		nth = o.recent.choose(m)
 	}
-	if l := o.recent.accumulators[nth].Load(); l != nil {
-		if o.now == 0 || !o.isTimely.Load() {
-			o.now = l.now()
-		}
-		if l.addIfPlain(o.now, m) {
-			return nil
+	l := o.recent.accumulators[nth].Load()
+	if l == nil {
+		var err error
+		l, err = o.producer.accumulatorAt(o.recent, nth)
+		if err != nil {
+			return err
 		}
 	}
-	return o.addSlowly(nth, m)
+	if o.now == 0 || !o.isTimely.Load() {
+		o.now = l.now()
+	}
+	if l.addIfPlain(o.now, m) {
+		return nil
+	}
+	return o.addSlowly(l, m)
 }
 
 // turnTo makes the partitioner of a topic the recent one.
@@ -146,12 +152,8 @@ func (o *outlet) turnTo(topic string) (err error) {
 }
 
 // addSlowly takes the path of Txn.Send, which opens and appends batches and checks unusual records.
-func (o *outlet) addSlowly(nth int, m *Message) error {
+func (o *outlet) addSlowly(l *accumulator, m *Message) error {
 	o.now = 0 // Later records must not get an earlier time.
-	l, err := o.producer.accumulatorAt(o.recent, nth)
-	if err != nil {
-		return err
-	}
 	ctx := o.pipeline.working
 	return o.pipeline.patiently(ctx, func() error {
 		_, err := o.producer.send(ctx, o.txn, "", &l.TopicPartition, m)

@@ -177,6 +177,12 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 	"Store.RunPool": func(ctx context.Context, b *hungBed) {
 		_ = b.store.RunPool(ctx, oncelog.PoolOptions{Queue: oncelog.QueueOptions{Group: "new", Topic: "a"}}, copyJob)
 	},
+	"Store.RunPipeline": func(ctx context.Context, b *hungBed) {
+		_ = b.store.RunPipeline(ctx, oncelog.PipelineOptions{Group: "new", Topic: "a"}, copyRecord)
+	},
+	"Store.ReadTopic": func(ctx context.Context, b *hungBed) {
+		_ = b.store.ReadTopic(ctx, "a", func(*oncelog.Record) error { return nil })
+	},
 	"Store.Reopen":      func(ctx context.Context, b *hungBed) { _ = b.store.Reopen(ctx, b.at) },
 	"Store.SetProperty": func(ctx context.Context, b *hungBed) { _ = b.store.SetProperty(ctx, "name", "value") },
 	"Store.Snapshot":    func(ctx context.Context, b *hungBed) { _ = b.store.Snapshot(ctx, "copy") },
