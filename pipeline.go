@@ -242,7 +242,7 @@ func (p *pipeline) replacePredecessor() error {
 
 // newProducer returns a producer for a worker. That ends the last transaction of its id.
 func (p *pipeline) newProducer(ctx context.Context, id string) (producer *Producer, err error) {
-	o := ProducerOptions{TransactionalID: id, Compression: p.o.Compression}
+	o := ProducerOptions{TransactionalID: id, BatchBytes: pipelineBatchBytes, Compression: p.o.Compression}
 	o.TransactionTimeout = min(time.Minute, p.store.longestTransaction())
 	err = p.patiently(ctx, func() (err error) {
 		producer, err = p.store.newProducer(ctx, o, true)
@@ -379,6 +379,9 @@ const (
 	pipelineFlightsMax = 4
 	// pipelineReadBytes is how much a worker reads at once.
 	pipelineReadBytes = 256 << 10
+	// pipelineBatchBytes is the size of a full batch. The end of a transaction bounds the delay, so it is larger than
+	// a producer's default. It still goes through the write buffer with either durability.
+	pipelineBatchBytes = 192 << 10
 	// recordsPerClock is how many records a worker handles between two readings of the clock.
 	recordsPerClock = 64
 )

@@ -17,7 +17,29 @@ type Output struct{ outlet *outlet }
 // Send waits while the disk is full. Its errors are those of Txn.Send, and each of them ends the pipeline, even if the
 // handler ignores it. So does a call that overlaps another one, or comes after the handler has returned. A worker uses
 // 1,024 Outputs in turn, so a late call goes unnoticed if a later handler happens to have the same one.
-func (o *Output) Send(topic string, m Message) error { return o.send(topic, &m) }
+func (o *Output) Send(topic string, m Message) (err error) {
+	if o == nil || o.outlet == nil {
+		return errNoOutput
+	}
+	to := o.outlet
+	if !to.enter() || o != to.current() {
+		to.pipeline.stop(errOutputMisuse)
+		return errOutputMisuse
+	}
+	to.sentTurn = to.turn
+	l := to.single
+	if l == nil || l.Topic != topic {
+		l, err = to.choose(topic, &m)
+	}
+	if err == nil && !l.addIfPlain(to.timestamp(l), &m) {
+		err = to.addSlowly(l, &m)
+	}
+	if err != nil {
+		err = to.refuse(topic, err)
+	}
+	to.leave()
+	return err
+}
 
 var (
 	errNoOutput     = errors.New("oncelog: this Output is not from RunPipeline; to test a handler, run it on a store with NewMemFS")
@@ -50,6 +72,7 @@ type outlet struct {
 	now      int64  // for records without a timestamp; 0: read the clock
 
 	// The partitioners stay the same during a transaction.
+	single       *accumulator // of a recent topic that has one partition
 	recent       *partitioner
 	partitioners map[string]*partitioner
 
@@ -77,6 +100,7 @@ func (o *outlet) beginTransaction(t *Txn) {
 	o.txn = t
 	o.sentTurn = o.turn - 1
 	o.now = 0
+	o.single = nil
 	o.recent = nil
 	clear(o.partitioners)
 	o.leave()
@@ -95,50 +119,30 @@ func (o *outlet) endTransaction() error {
 	return nil
 }
 
-func (o *Output) send(topic string, m *Message) error {
-	if o == nil || o.outlet == nil {
-		return errNoOutput
-	}
-	to := o.outlet
-	if !to.enter() || o != to.current() {
-		to.pipeline.stop(errOutputMisuse)
-		return errOutputMisuse
-	}
-	to.sentTurn = to.turn
-	err := to.add(topic, m)
-	if err != nil {
-		err = to.refuse(topic, err)
-	}
-	to.leave()
-	return err
-}
-
-// add adds a record to the transaction. The caller holds the guard.
-func (o *outlet) add(topic string, m *Message) error {
+// choose returns the accumulator for a record. The caller holds the guard.
+func (o *outlet) choose(topic string, m *Message) (*accumulator, error) {
 	if o.recent == nil || o.recent.topic != topic {
 		if err := o.turnTo(topic); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	nth := 0
-	if len(o.recent.accumulators) > 1 {
-		nth = o.recent.choose(m)
-	}
+	nth := o.recent.choose(m)
 	l := o.recent.accumulators[nth].Load()
 	if l == nil {
-		var err error
-		l, err = o.producer.accumulatorAt(o.recent, nth)
-		if err != nil {
-			return err
-		}
+		return o.producer.accumulatorAt(o.recent, nth)
 	}
+	if len(o.recent.accumulators) == 1 {
+		o.single = l
+	}
+	return l, nil
+}
+
+// timestamp returns the time for a record that has none.
+func (o *outlet) timestamp(l *accumulator) int64 {
 	if o.now == 0 || !o.isTimely.Load() {
 		o.now = l.now()
 	}
-	if l.addIfPlain(o.now, m) {
-		return nil
-	}
-	return o.addSlowly(l, m)
+	return o.now
 }
 
 // turnTo makes the partitioner of a topic the recent one.

@@ -17,7 +17,7 @@ const (
 	runFlightsMax = 4
 	// runBatchBytes is the size of the batches that RunPipeline writes, and runRecordOverhead is what it counts for
 	// each record in addition to the value.
-	runBatchBytes     = 64 << 10
+	runBatchBytes     = 192 << 10
 	runRecordOverhead = 16
 )
 

@@ -112,7 +112,7 @@ func wantMentions(t *testing.T, err error, parts ...string) {
 }
 
 // fullBatch is a message that is appended at once, so that its transaction is ongoing while the handler runs.
-var fullBatch = oncelog.Message{Value: make([]byte, 100<<10)}
+var fullBatch = oncelog.Message{Value: make([]byte, 200<<10)}
 
 func TestRunPipeline_KeepsRecordsWhole(t *testing.T) {
 	for _, codec := range []batch.Codec{batch.CodecNone, batch.CodecLZ4} {
