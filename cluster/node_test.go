@@ -38,6 +38,18 @@ func until(t *testing.T, what string, holds func() bool) {
 	}
 }
 
+// openShop returns three nodes that are in sync, and have these orders.
+func openShop(t *testing.T, orders ...string) []*cluster.Node {
+	disks := []oncelog.FS{shop(t.Context(), orders...), nil, nil}
+	peers, listeners := freeAddresses(3)
+	var nodes []*cluster.Node
+	for i := range int32(3) {
+		nodes = append(nodes, open(t, cluster.Options{Node: i, Peers: peers, Listener: listeners[i], Store: oncelog.Options{FS: disks[i]}}))
+	}
+	until(t, "all are in sync", func() bool { return nodes[0].Status().AllInSync() && nodes[0].Status().Tolerates == 1 })
+	return nodes
+}
+
 // billingByHand is billing with one transaction for each order.
 func billingByHand(ctx context.Context, store *oncelog.Store) error {
 	producer, err := store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "billing"})

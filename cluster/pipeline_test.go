@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/cluster"
 )
 
 // TestLead_Pipeline: the lead moves in the middle of a pipeline that numbers its bills, and the next leader continues
@@ -21,13 +20,7 @@ func TestLead_Pipeline(t *testing.T) {
 	for i := range 300 {
 		orders = append(orders, strconv.Itoa(i))
 	}
-	disks := []oncelog.FS{shop(t.Context(), orders...), nil, nil}
-	peers, listeners := freeAddresses(3)
-	var nodes []*cluster.Node
-	for i := range int32(3) {
-		nodes = append(nodes, open(t, cluster.Options{Node: i, Peers: peers, Listener: listeners[i], Store: oncelog.Options{FS: disks[i]}}))
-	}
-	until(t, "all are in sync", func() bool { return nodes[0].Status().AllInSync() && nodes[0].Status().Tolerates == 1 })
+	nodes := openShop(t, orders...)
 	ctx, stop := context.WithCancel(t.Context())
 	var leads sync.WaitGroup
 	defer leads.Wait()

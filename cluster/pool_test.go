@@ -8,20 +8,13 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/cluster"
 )
 
 // TestLead_Pool: a pool that loses the lead interrupts its job without waiting for its DrainTimeout, and the pool
 // of the next leader runs the job again. The handover costs the job no attempt, although it has only one.
 func TestLead_Pool(t *testing.T) {
 	t.Parallel()
-	disks := []oncelog.FS{shop(t.Context(), "apples"), nil, nil}
-	peers, listeners := freeAddresses(3)
-	var nodes []*cluster.Node
-	for i := range int32(3) {
-		nodes = append(nodes, open(t, cluster.Options{Node: i, Peers: peers, Listener: listeners[i], Store: oncelog.Options{FS: disks[i]}}))
-	}
-	until(t, "all are in sync", func() bool { return nodes[0].Status().AllInSync() && nodes[0].Status().Tolerates == 1 })
+	nodes := openShop(t, "apples")
 	ctx, stop := context.WithCancel(t.Context())
 	var leads sync.WaitGroup
 	defer leads.Wait()

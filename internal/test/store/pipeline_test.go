@@ -242,7 +242,7 @@ func TestRunPipeline_OutputAfterItsCall(t *testing.T) {
 // The first Send waits for a full disk, so the second one overlaps it.
 func TestRunPipeline_OverlappingSends(t *testing.T) {
 	if raceEnabled {
-		t.Skip("the race detector reports this mistake itself")
+		t.Skip("this test makes a data race on purpose, so it runs only without the race detector")
 	}
 	mem := oncelog.NewMemFS()
 	withPipelineBed(t, oncelog.Options{FS: mem, Direct: true}, 1, []string{"a"}, func(t *testing.T, b pipelineBed) {
