@@ -182,7 +182,7 @@ func (e *unstableError) Error() string {
 	if len(e.ids) == 0 {
 		return ErrUnstable.Error()
 	}
-	return fmt.Sprintf("%v of the transactional id %q; wait until it ends, or abort it by creating a producer with that id", ErrUnstable, e.ids[0])
+	return fmt.Sprintf("%v of the transactional id %q; try again later; if its program has crashed, a new producer with that id ends the transaction", ErrUnstable, e.ids[0])
 }
 
 func (e *unstableError) Unwrap() error { return ErrUnstable }

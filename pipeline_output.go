@@ -15,8 +15,8 @@ type Output struct{ outlet *outlet }
 // does. A message without a timestamp gets the present time, which may be a few milliseconds old.
 //
 // Send waits while the disk is full. Its errors are those of Txn.Send, and each of them ends the pipeline, even if the
-// handler ignores it. So does a call that overlaps another one, or comes after the handler has returned. A worker uses
-// 1,024 Outputs in turn, so a late call goes unnoticed if a later handler happens to have the same one.
+// handler ignores it. So does a call that overlaps another one, or comes after the handler has returned. A worker reuses
+// each Output after 1,024 records, so a late call goes unnoticed if a later handler happens to have that Output.
 func (o *Output) Send(topic string, m Message) (err error) {
 	if o == nil || o.outlet == nil {
 		return errNoOutput
@@ -47,7 +47,7 @@ var (
 		"this record is not sent, although its input may be committed; send one record at a time, before the handler returns", ErrTxnEnded)
 )
 
-// outputsPerWorker is how many Outputs a worker uses in turn. An Output for each record would need an allocation.
+// outputsPerWorker is the number of Outputs that a worker reuses. An Output for each record would need an allocation.
 const outputsPerWorker = 1024
 
 // outlet is what the Outputs of one worker share. Only the outlet adds records to its producer, which has no linger

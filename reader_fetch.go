@@ -1,7 +1,6 @@
 package oncelog
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -502,8 +501,7 @@ func (s *Store) unfollowedOf(o *ReaderOptions, partitions []TopicPartition) (top
 			byName[tp.Topic] = u
 			topics = append(topics, u)
 			if o.Topic == "" { // Other readers have the rest of its present partitions.
-				last, _ := s.catalog.Nth(tp.Topic, max(s.catalog.Width(tp.Topic)-1, 0))
-				u.last = last.Index
+				u.last = s.lastPartition(tp.Topic)
 			}
 		}
 		u.last = max(u.last, tp.Index)
@@ -511,8 +509,18 @@ func (s *Store) unfollowedOf(o *ReaderOptions, partitions []TopicPartition) (top
 	return topics
 }
 
+// lastPartition returns the highest index of a topic's partitions, or 0 if there is no such topic.
+func (s *Store) lastPartition(topic string) int32 {
+	last, _ := s.catalog.Nth(topic, s.catalog.Width(topic)-1)
+	return last.Index
+}
+
 // reportUnread emits an event for the new partitions of a topic, unless it has reported as many before.
 func (r *Reader) reportUnread(view *Store, u *unfollowed) {
+	if view.lastPartition(u.name) <= u.last { // Every change of any topic gets here, so this one must not be copied.
+		u.reported.Store(0)
+		return
+	}
 	t, _ := view.catalog.Topic(u.name)
 	known, _ := slices.BinarySearch(t.Partitions, u.last+1)
 	unread := t.Partitions[known:]
@@ -543,7 +551,9 @@ func (r *Reader) locateAdded(ctx context.Context, view *Store, added []*source) 
 	}
 	committed, err := r.store.groups.Fetch(ctx, nil, r.options.Group, names, true)
 	for i, c := range committed {
-		err = cmp.Or(err, r.store.groups.explain(ctx, r.options.Group, c))
+		if c.Err != nil {
+			return r.store.groups.explain(ctx, r.options.Group, c)
+		}
 		if c.Offset >= 0 && !r.store.isReplaced(added[i]) { // A read-only store can be older than the view.
 			added[i].view.Position = c.Offset
 		}
