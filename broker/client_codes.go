@@ -2,13 +2,11 @@ package broker
 
 import (
 	"errors"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
-	"github.com/oncelog/oncelog/internal/basics/text"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -49,40 +47,4 @@ func fetchCode(code, version int16) int16 {
 // transactionCode returns the code for an error of the transaction coordinator.
 func transactionCode(err error, key kmsg.Key, version int16) int16 {
 	return errorcode.For(errorcode.Request{Key: key.Int16(), Version: version}, writeCode(err))
-}
-
-// messageBytesMax limits the text of an error in a response. It can quote a name of any length, and
-// a response repeats it for each partition.
-const messageBytesMax = 2 << 10
-
-// message returns the text of an error for a response, or nil.
-func message(err error) *string {
-	if err == nil {
-		return nil
-	}
-	return shortened(text.Plain(err))
-}
-
-// shortened returns a message with at most messageBytesMax bytes, and a mark if it had more.
-func shortened(plain string) *string {
-	if len(plain) > messageBytesMax {
-		plain = strings.ToValidUTF8(plain[:messageBytesMax], "") + "…"
-	}
-	return &plain
-}
-
-// nullable returns nil for an empty string.
-func nullable(s string) *string {
-	if s == "" {
-		return nil
-	}
-	return &s
-}
-
-// textOf returns a text, or "" for null.
-func textOf(s *string) string {
-	if s == nil {
-		return ""
-	}
-	return *s
 }

@@ -3,8 +3,10 @@ package log
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/log/internal/epochs"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -97,6 +99,15 @@ func (l *Log) BeginEpoch(epoch int32) error {
 	}
 	if err := l.epochs.Write(l.o.FS, l.o.Dir); err != nil {
 		return l.unwritten("write the leader epochs of", err)
+	}
+	return nil
+}
+
+// checkEpoch compares the leader epoch of a batch, which its checksum does not cover, with that of
+// its offset.
+func (l *Log) checkEpoch(b batch.Batch) error {
+	if e, _ := l.epochs.At(b.BaseOffset()); e.Epoch != batch.None && b.LeaderEpoch() != batch.None && b.RecordCount() > 0 && b.LeaderEpoch() != e.Epoch {
+		return fmt.Errorf("%w: the batch at offset %d has %d, and that offset is in epoch %d", ErrStaleLeaderEpoch, b.BaseOffset(), b.LeaderEpoch(), e.Epoch)
 	}
 	return nil
 }
