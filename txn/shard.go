@@ -28,6 +28,8 @@ type shard struct {
 	// summaries has the ids that have no entry; see Coordinator.summarizes.
 	summaries map[string]*summary
 	idBytes   *atomic.Int64 // of the coordinator
+
+	_ [128]byte // keeps the next shard's lock off this cache line, which has up to 128 bytes
 }
 
 // add adds the entry of an id that has none. The caller must hold the lock.
