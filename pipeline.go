@@ -52,7 +52,7 @@ func (o *PipelineOptions) validate() error {
 // record is read-only, and it and out are valid only until handle returns. In a cluster, call RunPipeline in the
 // function that Node.Lead runs.
 //
-// A transaction ends when the input runs dry, or with the first record that ends after 2 ms. The next one begins while
+// A transaction ends when the input runs dry, or with the first record that ends after 5 ms. The next one begins while
 // the last ones are flushed. So after a crash, handle sees the records of several transactions again, and its
 // effects outside the store must be idempotent. A transaction times out a minute after it has first written to a
 // partition, which ends the call, so handle should take less.
@@ -373,8 +373,8 @@ func isShortage(err error) bool {
 }
 
 const (
-	// pipelineInterval is how long a transaction takes records. Longer ones gain nothing once commits overlap.
-	pipelineInterval = 2 * time.Millisecond
+	// pipelineInterval is how long a transaction takes records. A commit then takes about 2% of a busy worker's time.
+	pipelineInterval = 5 * time.Millisecond
 	// pipelineFlightsMax is how many commits of a worker may wait for their flush while it goes on.
 	pipelineFlightsMax = 4
 	// pipelineReadBytes is how much a worker reads at once.

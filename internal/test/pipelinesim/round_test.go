@@ -196,7 +196,7 @@ func (r *round) call(ctx context.Context, o oncelog.PipelineOptions) error {
 			<-ctx.Done()
 		}
 		if rand.IntN(16) == 0 {
-			time.Sleep(rand.N(3 * time.Millisecond))
+			time.Sleep(rand.N(8 * time.Millisecond))
 		}
 		fails := r.failsHandler.Swap(false)
 		if fails && rand.IntN(2) == 0 {
