@@ -197,6 +197,26 @@ func TestGroupReset_Targets(t *testing.T) {
 	})
 }
 
+func TestGroupDescribe_LagOfPipeline(t *testing.T) {
+	t.Parallel()
+	s := newShop(t)
+	store, err := oncelog.Open(s.where, oncelog.Options{Direct: true, Durability: oncelog.DurabilityOS})
+	noError(t, err)
+	defer func() { noError(t, store.Close(context.Background())) }()
+	stuck := errors.New("stuck")
+	err = store.RunPipeline(t.Context(), oncelog.PipelineOptions{Group: "g", Topic: "orders"},
+		func(_ context.Context, r *oncelog.Record, _ *oncelog.Output) error {
+			if r.Index == 1 && r.Offset == 4 {
+				return stuck
+			}
+			return nil
+		})
+	if !errors.Is(err, stuck) {
+		t.Fatalf("the pipeline returned %v, want the error of its handler", err)
+	}
+	s.column("group describe WHERE g", "offset", "lag", "0 6")
+}
+
 func TestGroupReset_OwnOutput(t *testing.T) {
 	sample.Slow(t)
 	t.Parallel()

@@ -584,6 +584,38 @@ func TestRunPipeline_OverlapIsBounded(t *testing.T) {
 	})
 }
 
+// The clock of the bubble stands still, so transactions become as large as they can.
+func TestRunPipeline_MemoryIsBounded(t *testing.T) {
+	const records, recordBytes = 2000, 32 << 10
+	synctest.Test(t, func(t *testing.T) {
+		b := pipelineBed{must(oncelog.Open(t.TempDir(), oncelog.Options{Direct: true, Durability: oncelog.DurabilityOS})), t}
+		defer func() { check(b.Close(t.Context())) }()
+		check(b.CreateTopic(t.Context(), "t", oncelog.TopicConfig{}))
+		check(b.CreateTopic(t.Context(), "out", oncelog.TopicConfig{}))
+		value := strings.Repeat("v", recordBytes)
+		for range records {
+			mustAppend(t, b.Store, partition(0), value)
+		}
+		heap := func() uint64 {
+			var m runtime.MemStats
+			runtime.GC()
+			runtime.ReadMemStats(&m)
+			return m.HeapAlloc
+		}
+		before := heap()
+		var heaps []uint64
+		check(b.runToEnd(oncelog.PipelineOptions{}, func(ctx context.Context, r *oncelog.Record, out *oncelog.Output) error {
+			if r.Offset%500 == 499 {
+				heaps = append(heaps, heap())
+			}
+			return copyRecord(ctx, r, out)
+		}))
+		if most := before + records*recordBytes/8; slices.Max(heaps) > most {
+			t.Errorf("the heap had %d bytes during the backlog, want at most %d", heaps, most)
+		}
+	})
+}
+
 func TestRunPipeline_NoAllocationForRecords(t *testing.T) {
 	const records = 20_000
 	withPipelineBed(t, oncelog.Options{Durability: oncelog.DurabilityOS}, 1, jobNames(records), func(t *testing.T, b pipelineBed) {
