@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/zstd"
@@ -340,4 +341,29 @@ func TestZstdFrames(t *testing.T) {
 	if got, err := Decompress(nil, unhex(t, "28b52ffd 20 01 09 00 00 61"), CodecZstd, 0); string(got) != "a" || err != nil {
 		t.Errorf("one stored byte: %q, %v", got, err)
 	}
+}
+
+// The first use of a codec may be in a bubble. A channel from there would end the program in the next one, or outside.
+func TestCompress_InBubbles(t *testing.T) {
+	sharedZstdDecoder.Store(nil)
+	clear(zstdEncoders.idle[:])
+	roundTrips := func(t *testing.T) {
+		want := bytes.Repeat([]byte("record "), 1000)
+		for _, c := range compressing {
+			packed, err := Compress(nil, want, c, 0)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got, err := Decompress(nil, packed, c, len(want)); err != nil || !bytes.Equal(got, want) {
+				t.Errorf("%v: got %d bytes and the error %v, want the %d that were compressed", c, len(got), err, len(want))
+			}
+		}
+	}
+	synctest.Test(t, roundTrips)
+	synctest.Test(t, roundTrips)
+	roundTrips(t)
+	if sharedZstdDecoder.Load() == nil || len(zstdEncoders.idle[zstd.SpeedDefault]) == 0 {
+		t.Error("the decoder or the encoder was not kept outside a bubble")
+	}
+	synctest.Test(t, roundTrips)
 }

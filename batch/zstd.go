@@ -6,6 +6,8 @@ import (
 	"errors"
 	"runtime"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/klauspost/compress/zstd"
 )
@@ -26,9 +28,22 @@ const (
 
 var errZstdFrame = errors.New("invalid zstd frame")
 
-// zstdDecoder does not allocate output. It stops at the capacity of its destination, and
+// isInBubble reports whether the caller runs in a bubble of testing/synctest, whose clock has no monotonic reading.
+// Encoders and decoders have channels, and one that is made in a bubble ends the program when it is used outside that
+// bubble. So they are not kept then.
+func isInBubble() bool {
+	now := time.Now()
+	return now == now.Round(0)
+}
+
+var sharedZstdDecoder atomic.Pointer[zstd.Decoder]
+
+// zstdDecoder returns a decoder that does not allocate output. It stops at the capacity of its destination, and
 // zstdDecompress decides whether to provide more.
-var zstdDecoder = sync.OnceValue(func() *zstd.Decoder {
+func zstdDecoder() *zstd.Decoder {
+	if d := sharedZstdDecoder.Load(); d != nil {
+		return d
+	}
 	d, err := zstd.NewReader(nil,
 		zstd.WithDecodeAllCapLimit(true),
 		zstd.WithDecoderMaxWindow(zstdWindowMax),
@@ -36,8 +51,11 @@ var zstdDecoder = sync.OnceValue(func() *zstd.Decoder {
 	if err != nil {
 		panic("batch: zstd decoder: " + err.Error()) // the options above are constants
 	}
+	if !isInBubble() {
+		sharedZstdDecoder.Store(d)
+	}
 	return d
-})
+}
 
 func zstdDecompress(dst, src []byte, limit int) ([]byte, error) {
 	if len(src) == 0 {
@@ -206,19 +224,22 @@ var zstdEncoders = struct {
 
 func zstdCompress(dst, src []byte, level int) []byte {
 	speed := zstd.EncoderLevelFromZstd(cmp.Or(level, zstdLevelDefault))
-	z := takeZstdEncoder(speed)
-	defer returnZstdEncoder(speed, z)
+	zstdEncoders.working <- struct{}{}
+	defer func() { <-zstdEncoders.working }()
+	z, isNew := takeZstdEncoder(speed)
+	if !isNew || !isInBubble() {
+		defer returnZstdEncoder(speed, z)
+	}
 	return z.EncodeAll(src, dst)
 }
 
-func takeZstdEncoder(speed zstd.EncoderLevel) *zstd.Encoder {
+func takeZstdEncoder(speed zstd.EncoderLevel) (z *zstd.Encoder, isNew bool) {
 	e := &zstdEncoders
-	e.working <- struct{}{}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if idle := e.idle[speed]; len(idle) > 0 {
 		e.idle[speed] = idle[:len(idle)-1]
-		return idle[len(idle)-1]
+		return idle[len(idle)-1], false
 	}
 	z, err := zstd.NewWriter(nil,
 		zstd.WithEncoderConcurrency(1),
@@ -228,7 +249,7 @@ func takeZstdEncoder(speed zstd.EncoderLevel) *zstd.Encoder {
 	if err != nil {
 		panic("batch: zstd encoder: " + err.Error()) // the options above are constants
 	}
-	return z
+	return z, true
 }
 
 func returnZstdEncoder(speed zstd.EncoderLevel, z *zstd.Encoder) {
@@ -236,5 +257,4 @@ func returnZstdEncoder(speed zstd.EncoderLevel, z *zstd.Encoder) {
 	e.mu.Lock()
 	e.idle[speed] = append(e.idle[speed], z)
 	e.mu.Unlock()
-	<-e.working
 }
