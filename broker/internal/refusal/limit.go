@@ -33,7 +33,7 @@ func (l Limit) String() string { return limitNames[l] }
 // remedies says what an operator can do at each limit.
 var remedies = [...]string{
 	Producers: "raise the memory limit or oncelog.producers.max, reuse producers instead of creating new ones, " +
-		"or set oncelog.producers.min.idle.ms; a restart alone does not help",
+		"or set oncelog.producers.min.idle.ms; a restart of the broker alone does not help",
 	Groups:           "raise the memory limit or oncelog.groups.max.bytes, delete groups, or lower offsets.retention.minutes",
 	TransactionalIDs: "raise the memory limit or oncelog.transactional.ids.max.bytes, or lower transactional.id.expiration.ms",
 	Partitions:       "raise the memory limit or oncelog.partitions.max, or delete topics",
