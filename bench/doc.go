@@ -1,7 +1,7 @@
-// Package bench measures oncelog and compares it with the limits of the machine.
+// Package bench measures oncelog and compares it with minimal reference programs.
 //
 // Run runs one workload, a Config, and returns a Report. Suite measures the main
-// operations, and reports for each the share of the machine's limit and whether the project's
+// operations, and reports for each its share of the reference's result and whether the project's
 // performance goal is met. Compare compares two reports.
 //
 // # How it measures

@@ -40,7 +40,7 @@ func (p *Page) WriteHTML(w io.Writer) error {
 		}
 		all, view.Headlines = append(all, r.Results...), append(view.Headlines, headlinesOf(r.Rows)...)
 		if groups := goalGroups(r.Rows); groups != nil {
-			title := cmp.Or(sectionTitles[r.Profile], "Compared with the limits of the machine")
+			title := cmp.Or(sectionTitles[r.Profile], "Compared with reference programs")
 			view.Sections = append(view.Sections, section{Title: title, Reached: reachedText(groups), Groups: groups})
 		}
 	}

@@ -5,8 +5,7 @@ import (
 	"strings"
 )
 
-// limitTexts describe the reference programs that do only the unavoidable work of an operation. Their
-// result is the limit of the machine.
+// limitTexts describe the reference programs that do only the unavoidable work of an operation.
 var limitTexts = map[string]string{
 	"floor":                 "a program that only copies the bytes and computes their checksum",
 	"prototype":             "a program that only fills a buffer and writes it to files in the background",
@@ -29,7 +28,7 @@ const (
 )
 
 // explain adds what a reader needs to understand a measured row: what it is compared with, how close
-// it comes to the limit of the machine, and whether another run is likely to repeat it.
+// it comes to its reference, and whether another run is likely to repeat it.
 func (g *goal) explain(r *Row, measured, reference []float64, others float64) {
 	r.Noisy = g.metric.dependsOnOthers() && others > BusyShare
 	if g.metric != unitAllocs { // They are close to zero, so their relative spread means nothing.

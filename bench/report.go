@@ -134,8 +134,8 @@ type Row struct {
 
 	// Baseline describes the reference in words.
 	Baseline string `json:"baseline,omitempty"`
-	// Share is the part of the machine's limit that the engine reaches, where 1 equals the limit. It is
-	// nil if the reference is not such a limit.
+	// Share is the part of a minimal program's result that the engine reaches. It is above 1 if the engine
+	// is faster, and nil if the reference is not such a program.
 	Share *float64 `json:"share,omitempty"`
 	// Noisy is set if the rounds were too few, differed too much, or were disturbed by other programs.
 	Noisy bool `json:"noisy,omitempty"`

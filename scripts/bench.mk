@@ -22,7 +22,7 @@ MINUTES ?= 0
 ##@ Benchmarks
 .PHONY: bench-suite bench-peers bench-raft bench-kafka bench-cluster bench-tier bench-model model-programs
 
-bench-suite: ## measure the engine and the limits of this machine: PROFILE=quick|standard|nvme DIR=dir FORMAT=go|text|json
+bench-suite: ## measure the engine beside minimal reference programs: PROFILE=quick|standard|nvme DIR=dir FORMAT=go|text|json
 	@$(GO) run ./cmd/oncelog bench suite $(PROFILE) --dir $(DIR) -o $(FORMAT)
 
 bench-peers: FORMAT = text

@@ -96,8 +96,9 @@ const benchExamples = `  # a first check of this machine, in about four minutes
   oncelog bench suite --html report.html`
 
 var benchSuiteHelp = `Measure the main operations of the engine. Each row shows what was measured, the
-result, and its share of this machine's limit. The limit is the result of a
-minimal program that does only the unavoidable work, in alternating rounds.
+result, and its share of a reference. That is the result of a minimal program
+that does only the unavoidable work, in alternating rounds. The report ends with
+the main figures for appends, transactions, pipelines and reads.
 
   quick     the default; takes about four minutes, with rounds of one second
   standard  takes about ten minutes, with more rounds and more data

@@ -21,7 +21,7 @@ func newBenchSuiteCommand() *cobra.Command {
 	limits := true
 	cmd := &cobra.Command{
 		Use:     "suite [quick|standard|nvme]",
-		Short:   "Measure the main operations and the limits of this machine",
+		Short:   "Measure the main operations beside minimal reference programs",
 		Long:    benchSuiteHelp,
 		Example: benchSuiteExamples,
 		Args:    ui.Usage(cobra.MaximumNArgs(1)),
@@ -50,7 +50,7 @@ func newBenchSuiteCommand() *cobra.Command {
 	r.flags(cmd)
 	cmd.Flags().StringSliceVar(&s.Only, "only", nil, "groups to measure, such as burst,read (default all)")
 	cmd.Flags().BoolVar(&r.page.goals, "goals", false, "also show the project's performance goals and the ids of the rows")
-	cmd.Flags().BoolVar(&limits, "limits", true, "also measure the limits of this machine")
+	cmd.Flags().BoolVar(&limits, "limits", true, "also run the reference programs")
 	return cmd
 }
 

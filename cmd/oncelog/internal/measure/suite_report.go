@@ -12,10 +12,10 @@ import (
 // suiteRow lays out a line of a suite in at most 100 columns.
 const suiteRow = "%-58s %12s %12s %8s  %s"
 
-// runPipelineRows begins the ids of the rows of RunPipeline, which have another limit than the rest of their group.
+// runPipelineRows begins the ids of the rows of RunPipeline, which have another reference than the rest of their group.
 const runPipelineRows = "loop/run/"
 
-const shareNote = `SHARE is how close oncelog comes to this machine's LIMIT, which a minimal program measures in
+const shareNote = `SHARE is how close oncelog comes to the REFERENCE, a minimal program that runs in
 alternating rounds. Higher is better, also for times. Above 100%, oncelog was the faster one.`
 
 const flusherNote = "The flusher is the one goroutine that writes the journal, and can use at most one core."
@@ -27,8 +27,8 @@ rounds, run this on an idle machine: oncelog bench suite standard --only `
 // suiteText returns the rows of a suite in groups, with notes on how to read them.
 func suiteText(r *bench.Report, goals bool) string {
 	var b strings.Builder
-	suiteLine(&b, "MEASURED", "RESULT", "LIMIT", "SHARE", "")
-	suiteLine(&b, "", "oncelog", "bare program", "of limit", "")
+	suiteLine(&b, "MEASURED", "RESULT", "REFERENCE", "SHARE", "")
+	suiteLine(&b, "", "oncelog", "bare program", "of that", "")
 	noisy := "" // the first group with a noisy row
 	for _, p := range bench.Promises() {
 		rows := slices.DeleteFunc(slices.Clone(r.Rows), func(row bench.Row) bool {
@@ -56,30 +56,58 @@ func suiteText(r *bench.Report, goals bool) string {
 	if goals {
 		fmt.Fprintf(&b, "\n%s\n", goalSummary(r))
 	}
+	showMainFigures(&b, r.Rows)
 	return b.String()
 }
 
-// showGroup prints measured rows, and then how their limit was measured.
+// mainFigures has the sentences that end a suite's report, and the ids of their rows.
+var mainFigures = []struct{ id, sentence string }{
+	{"P2/1KiB", "One writer appends %s in records of 1 KiB with os durability"},
+	{"P4/64x1", "64 writers append records of 1 KiB at %s with fsync durability"},
+	{"P9/1x1", "A transaction of one record takes %s with fsync durability"},
+	{runPipelineRows + "os", "A pipeline handles records of 100 B at %s with os durability"},
+	{runPipelineRows + "fsync", "A pipeline handles records of 100 B at %s with fsync durability"},
+	{"P6/1KiB", "One reader reads %s in records of 1 KiB from the page cache"},
+}
+
+// showMainFigures prints those of mainFigures that were measured.
+func showMainFigures(w io.Writer, rows []bench.Row) {
+	heading := "\nOn this machine:\n"
+	for _, f := range mainFigures {
+		i := slices.IndexFunc(rows, func(row bench.Row) bool { return row.ID == f.id && row.Measured != nil })
+		if i < 0 {
+			continue
+		}
+		sentence := fmt.Sprintf(f.sentence, rows[i].Metric.Text(*rows[i].Measured))
+		if rows[i].Noisy {
+			sentence += " (noisy)"
+		}
+		fmt.Fprintf(w, "%s  %s.\n", heading, sentence)
+		heading = ""
+	}
+}
+
+// showGroup prints measured rows, and then how their reference was measured.
 func showGroup(w io.Writer, p bench.Promise, rows []bench.Row, goals bool) {
 	if slices.ContainsFunc(rows, func(row bench.Row) bool { return row.Bottleneck != nil }) {
 		fmt.Fprintln(w, "  "+flusherNote)
 	}
-	limitedBy, runLimitedBy := "", ""
+	baseline, runBaseline := "", ""
 	for i := range rows {
 		row := &rows[i]
-		what, limit, share, note := strings.TrimPrefix(row.What, p.What+": "), "", "", ""
+		what, reference, share, note := strings.TrimPrefix(row.What, p.What+": "), "", "", ""
 		if row.Share != nil {
-			limit, share = row.Metric.Text(*row.Reference), shareText(*row.Share)
+			reference, share = row.Metric.Text(*row.Reference), shareText(*row.Share)
 			if strings.HasPrefix(row.ID, runPipelineRows) {
-				runLimitedBy = row.Baseline
+				runBaseline = row.Baseline
 			} else {
-				limitedBy = row.Baseline
+				baseline = row.Baseline
 			}
 		}
 		if row.Noisy {
 			note = "noisy"
 		}
-		suiteLine(w, "  "+what, row.Metric.Text(*row.Measured), limit, share, note)
+		suiteLine(w, "  "+what, row.Metric.Text(*row.Measured), reference, share, note)
 		if row.Share == nil && row.Reference != nil {
 			suiteLine(w, "    compared with "+row.Baseline, row.Metric.Text(*row.Reference), "", "", "")
 		}
@@ -93,16 +121,16 @@ func showGroup(w io.Writer, p bench.Promise, rows []bench.Row, goals bool) {
 			fmt.Fprintf(w, "    %s: %s\n", row.ID, goalText(row))
 		}
 	}
-	if limitedBy != "" {
-		fmt.Fprintf(w, "  The limit is %s.\n", limitedBy)
+	if baseline != "" {
+		fmt.Fprintf(w, "  The reference is %s.\n", baseline)
 	}
-	if runLimitedBy != "" {
-		writeWrapped(w, "  ", "The limit of RunPipeline is "+runLimitedBy+".", " ")
+	if runBaseline != "" {
+		writeWrapped(w, "  ", "The reference of RunPipeline is "+runBaseline+".", " ")
 	}
 }
 
-func suiteLine(w io.Writer, what, result, limit, share, note string) {
-	fmt.Fprintln(w, strings.TrimRight(fmt.Sprintf(suiteRow, what, result, limit, share, note), " "))
+func suiteLine(w io.Writer, what, result, reference, share, note string) {
+	fmt.Fprintln(w, strings.TrimRight(fmt.Sprintf(suiteRow, what, result, reference, share, note), " "))
 }
 
 func shareText(share float64) string {

@@ -21,3 +21,23 @@ func TestSuiteText_Bottlenecks(t *testing.T) {
 		t.Errorf("got\n%s\nwant %s", got, want)
 	}
 }
+
+func TestSuiteText_EndsWithMainFigures(t *testing.T) {
+	r := &bench.Report{Rows: []bench.Row{
+		{ID: "P2/1KiB", Metric: bench.MetricMBps, Measured: new(1200.0)},
+		{ID: "P2/16KiB", Metric: bench.MetricMBps, Measured: new(1500.0)},
+		{ID: "P4/64x1", Metric: bench.MetricOps, Measured: new(90_000.0), Noisy: true},
+		{ID: "P6/1KiB", Metric: bench.MetricMBps, Interrupted: true},
+		{ID: "loop/run/os", Metric: bench.MetricRecords, Measured: new(4e6)},
+	}}
+	const want = `
+
+On this machine:
+  One writer appends 1,200 MB/s in records of 1 KiB with os durability.
+  64 writers append records of 1 KiB at 90,000/s with fsync durability (noisy).
+  A pipeline handles records of 100 B at 4,000,000/s with os durability.
+`
+	if got := suiteText(r, true); !strings.HasSuffix(got, want) {
+		t.Errorf("got\n%s\nwant this end:%s", got, want)
+	}
+}

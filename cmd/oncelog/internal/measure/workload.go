@@ -259,8 +259,8 @@ topic with fsync durability.`,
 	},
 	{
 		workload: bench.Limits,
-		short:    "Compare the engine with the limits of this machine",
-		long: `Measure the limits of this machine with minimal reference programs. Each group
+		short:    "Compare the engine with minimal reference programs",
+		long: `Measure what this machine does with minimal reference programs. Each group
 of programs runs in alternating rounds with the engine:
 
   memory  copying and checksumming in memory, a ring buffer with background

@@ -43,7 +43,7 @@ func showWorkload(w io.Writer, r *bench.Report) {
 		text := rowText(row)
 		if row.Share != nil && row.Baseline != limit {
 			limit = row.Baseline
-			text += " The limit is " + limit + "."
+			text += " The reference is " + limit + "."
 		}
 		writeWrapped(w, "", text, " ")
 	}
@@ -131,7 +131,7 @@ func rowText(row *bench.Row) string {
 		figures = "median latencies of " + figures
 	}
 	if row.Share != nil {
-		figures += ", which is " + shareText(*row.Share) + " of the limit"
+		figures += ", which is " + shareText(*row.Share) + " of the reference"
 	}
 	if row.Share != nil && *row.Share > 1 {
 		figures += ", so oncelog was the faster one"
