@@ -79,10 +79,11 @@ func (o *PipelineOptions) validate() error {
 // record whose handler ends after that is not committed, even if it returns nil. If a handler or the store has not
 // finished 5 s later, RunPipeline returns an error.
 //
-// A second call for the group fences the first, which returns txn.ErrProducerFenced. It does not wait for the first
-// one's handlers, so give each call its own state. The pipeline also fences any other producer whose ongoing transaction
-// has an offset of the group in the topic. It cannot stop other consumers of the group, so stop those first. The workers
-// use the transactional ids "oncelog-pipeline-GROUP-0", "oncelog-pipeline-GROUP-1" and so on.
+// A second call for the group fences the first, which returns txn.ErrProducerFenced. A timeout does not match that
+// error. The second call does not wait for the first one's handlers, so give each call its own state. The pipeline also
+// fences any other producer whose ongoing transaction has an offset of the group in the topic. It cannot stop other
+// consumers of the group, so stop those first. The workers use the transactional ids
+// "oncelog-pipeline-GROUP-0", "oncelog-pipeline-GROUP-1" and so on.
 //
 // While the disk is full or the bucket is unavailable, the pipeline logs that to Options.Logger, or else to slog.Default,
 // and waits. If a transaction times out meanwhile, the call ends. A partition that fails ends it too, except that a commit
@@ -129,10 +130,7 @@ type pipeline struct {
 	unsure   atomic.Pointer[error] // the first failed wait for a commit, which may come after the stop
 }
 
-var (
-	errPipelineDone     = errors.New("oncelog: the pipeline has reached the end of its input")
-	errPipelineReplaced = fmt.Errorf("another call of RunPipeline has taken over the group: %w", txn.ErrProducerFenced)
-)
+var errPipelineDone = errors.New("oncelog: the pipeline has reached the end of its input")
 
 // stragglerTime is how long a pipeline that stops gives its workers to abort their own transactions. It then fences
 // them, so that a slow handler holds up neither readers nor a successor.
@@ -188,6 +186,8 @@ func (p *pipeline) result(unclean error) error {
 		cause = nil
 	case byContext:
 		cause = ctxErr
+	case errors.Is(cause, errTimedOut): // It must not match txn.ErrProducerFenced, after which a program leaves the work to its successor.
+		cause = errors.New(cause.Error())
 	}
 	if unsure := p.unsure.Load(); unsure != nil && cause != *unsure {
 		unclean = *unsure
@@ -231,7 +231,7 @@ func (p *pipeline) replacePredecessor() error {
 			return nil
 		}
 		predecessor := running.(*pipeline)
-		predecessor.stop(errPipelineReplaced)
+		predecessor.stop(fmt.Errorf("another call of RunPipeline, for topic %q, has taken over the group: %w", p.o.Topic, txn.ErrProducerFenced))
 		select {
 		case <-predecessor.released:
 		case <-p.working.Done():
@@ -531,7 +531,7 @@ func (w *pipelineWorker) handleSome(s *source) (hasRecord bool, err error) {
 			return false, err
 		}
 		if out.refusal != nil {
-			return false, fmt.Errorf("the handler has ignored an error of Send: %w", out.refusal)
+			return false, fmt.Errorf("the handler has returned nil, but a failed Send always ends the pipeline: %w", out.refusal)
 		}
 		if err := ctx.Err(); err != nil {
 			return false, err

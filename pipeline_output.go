@@ -167,6 +167,9 @@ func (o *outlet) addSlowly(l *accumulator, m *Message) error {
 
 // refuse records the error of a Send, so that it prevents the commit.
 func (o *outlet) refuse(topic string, err error) error {
+	if both, ok := err.(interface{ Unwrap() []error }); ok && both.Unwrap()[0] == ErrAbortNeeded {
+		err = both.Unwrap()[1] // A handler has no transaction to abort.
+	}
 	err = fmt.Errorf("send to topic %q: %w", topic, err)
 	if o.refusal == nil {
 		o.refusal = err

@@ -179,11 +179,11 @@ func TestRunPipeline_FailingRecord(t *testing.T) {
 		"has panicked: no bill": func(out *oncelog.Output) error { _ = out.Send("out", message("", "x")); panic("no bill") },
 		"nil pointer":           func(*oncelog.Output) error { return (*oncelog.OffsetError)(nil) },
 		"runtime.Goexit":        func(*oncelog.Output) error { runtime.Goexit(); return nil },
-		`ignored an error of Send: send to topic "none"`: func(out *oncelog.Output) error {
+		`ends the pipeline: send to topic "none"`: func(out *oncelog.Output) error {
 			_ = out.Send("none", oncelog.Message{})
 			return nil
 		},
-		`ignored an error of Send: send to topic "out"`: func(out *oncelog.Output) error {
+		`ends the pipeline: send to topic "out": a record to out-0`: func(out *oncelog.Output) error {
 			_ = out.Send("out", oncelog.Message{Value: make([]byte, 2<<20)})
 			return nil
 		},
@@ -296,6 +296,9 @@ func TestRunPipeline_Timeout(t *testing.T) {
 			return out.Send("out", fullBatch)
 		})
 		wantMentions(t, err, "timeout of 1m0s")
+		if errors.Is(err, txn.ErrProducerFenced) {
+			t.Errorf("the error looks like that of a second call: %v", err)
+		}
 		b.wantOutput()
 	})
 }
