@@ -24,15 +24,15 @@ func (h *Handover) Lock() {
 	h.mu.Lock()
 }
 
-// LockOrHandOver locks h if it is free, and reports whether it did. Otherwise a call of Unlock has yet to return,
-// and its caller then sees what was recorded before this call.
+// LockOrHandOver locks h if it is free, and reports whether it did. Otherwise a holder has yet to unlock it. That
+// holder sees what earlier ones have done, and after its Unlock also what was recorded before this call.
 func (h *Handover) LockOrHandOver() bool {
 	for h.users.Load() == 0 {
 		if h.mu.TryLock() {
 			h.users.Add(1)
 			return true
 		}
-		runtime.Gosched() // Another caller has just locked mu, and is about to count itself.
+		runtime.Gosched() // Another caller is about to count itself, or to unlock mu.
 	}
 	return false
 }
@@ -40,8 +40,8 @@ func (h *Handover) LockOrHandOver() bool {
 // TryLock implements Mutex. Handovers call LockOrHandOver instead, so that they do not compile with a sync.Mutex.
 func (h *Handover) TryLock() bool { return h.LockOrHandOver() }
 
-// Unlock unlocks h.
+// Unlock unlocks h. The holder stops counting first, or it could still be handed work after a later holder has come and gone.
 func (h *Handover) Unlock() {
-	h.mu.Unlock()
 	h.users.Add(-1)
+	h.mu.Unlock()
 }

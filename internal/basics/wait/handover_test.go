@@ -52,3 +52,29 @@ func TestHandover_FailedTryLockDecidesNothing(t *testing.T) {
 		t.Error("there are two holders")
 	}
 }
+
+// A holder decides by what it has seen under the lock whether the work that is handed over can be done. So no work may
+// be handed to one that has unlocked before a later holder has made the work possible.
+func TestHandover_NotToEarlierHolder(t *testing.T) {
+	var h Handover
+	for range 20_000 {
+		handedOver := make(chan bool)
+		h.Lock()
+		go func() {
+			h.Lock()
+			h.Unlock()
+			isLocked := h.LockOrHandOver()
+			if isLocked {
+				h.Unlock()
+			}
+			handedOver <- !isLocked
+		}()
+		for h.users.Load() < 2 {
+			runtime.Gosched()
+		}
+		h.Unlock()
+		if <-handedOver {
+			t.Fatal("the work was handed to a holder that had unlocked before the last one")
+		}
+	}
+}
