@@ -21,7 +21,7 @@ func newBenchSuiteCommand() *cobra.Command {
 	limits := true
 	cmd := &cobra.Command{
 		Use:     "suite [quick|standard|nvme]",
-		Short:   "Measure the main operations beside minimal reference programs",
+		Short:   "Measure the main operations and minimal reference programs",
 		Long:    benchSuiteHelp,
 		Example: benchSuiteExamples,
 		Args:    ui.Usage(cobra.MaximumNArgs(1)),
