@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -184,7 +185,10 @@ func TestRepair_RunNotSynced(t *testing.T) {
 	mem = mem.KillClone()
 	flip(t, mem, "b-0/00000000000000000000.log", 70)
 	var images []*vfs.Mem
+	var mu sync.Mutex // The logs are closed in parallel.
 	mustRepair(t, faultfs.New(mem, faultfs.Plan{Hook: func(op faultfs.Op) error {
+		mu.Lock()
+		defer mu.Unlock()
 		if op.Kind == faultfs.Sync {
 			images = append(images, mem.CrashClone(vfs.CrashOptions{}))
 		}
