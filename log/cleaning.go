@@ -217,12 +217,7 @@ func (c cleaning) Modified(s *segment.Segment) (time.Time, error) {
 	return time.Time{}, err
 }
 
-func (c cleaning) Flushes() int64 {
-	if w := c.log.o.Workers; w != nil {
-		return w.flushCount.Load()
-	}
-	return 0
-}
+func (c cleaning) Flushes() int64 { return c.log.o.Workers.countFlushes() }
 
 func (c cleaning) Roll() error { return c.log.Roll() }
 

@@ -70,6 +70,7 @@ func (l *Log) setWriter() error {
 	if w.Journal() != nil {
 		w.Join(wal.Key{Topic: l.o.TopicID, Partition: l.o.Partition.Index}, journalClient{l, w.Journal()})
 		l.o.Workers.memory.freed.Store(w.MemoryFreed())
+		l.o.Workers.journal.Store(w.Journal())
 		l.front.EnterJournal(frontier.Position{Segment: l.active.Base, Pos: l.active.Size(), Next: l.front.LogEnd()})
 	}
 	l.writer.Store(w)

@@ -38,6 +38,8 @@ type Workers struct {
 
 	clock      atomic.Int64 // ms, of the last Tick; 0: there was none
 	flushCount atomic.Int64 // of files of logs, for appends that no journal has
+
+	journal atomic.Pointer[wal.Journal] // nil until a log has joined it
 }
 
 // NewWorkers starts the goroutines, of which n seal and prepare segments. The caller must call Close.
@@ -101,6 +103,18 @@ func (w *Workers) Close() {
 
 // isManual reports whether the workers have no goroutines. w may be nil.
 func (w *Workers) isManual() bool { return w != nil && w.stop == nil }
+
+// countFlushes returns a number that changes whenever appends are flushed. w may be nil.
+func (w *Workers) countFlushes() int64 {
+	if w == nil {
+		return 0
+	}
+	count := w.flushCount.Load()
+	if j := w.journal.Load(); j != nil {
+		count += j.Stats().Runs
+	}
+	return count
+}
 
 // jobs is the background work of one log. Without Workers, all are nil and never run.
 type jobs struct {

@@ -8,6 +8,8 @@
 // A Task is a standing duty, such as retention, that runs at an interval or after it is woken. Each task has
 // a goroutine of its own, so that a slow one delays no other.
 //
+// Work with much I/O yields to appends at the Pace. A Schedule adds a deadline to that.
+//
 // Both kinds are declared once, and can be run in two ways. A store starts goroutines, with Queue.Serve and
 // Tasks.Start. A store with Options.Manual calls Queue.RunDue and Tasks.RunDue instead. A simulation therefore
 // runs the same work as a real store, in a reproducible order.

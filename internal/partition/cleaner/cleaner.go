@@ -57,8 +57,6 @@ type Store interface {
 	EmptyJournal(ctx context.Context) error
 	// Borrowed reports whether another process is copying the directory.
 	Borrowed() bool
-	// Flushes returns a number that changes whenever the commit journal is flushed.
-	Flushes() int64
 	Report(storage.Event)
 }
 

@@ -31,8 +31,8 @@ func (c *Cleaner) EraseBelow(ctx context.Context, t Target, start int64, emptyJo
 	}
 	defer c.unclaim(t.Log)
 	e := &erasure{start: start, run: run{Target: t, cleaner: c, ctx: ctx}}
-	e.pace = pace{ctx: ctx, limit: c.options.BytesPerSecond, bandwidth: c.bandwidth, flushes: func() int64 { return c.store.Flushes() + t.Log.Flushes() }}
-	e.pace.began, e.pace.flushed = time.Now(), e.pace.flushes()
+	e.pace = pace{ctx: ctx, limit: c.options.BytesPerSecond, bandwidth: c.bandwidth}
+	e.pace.begin(t.Log)
 	defer e.filter.close()
 	defer e.freeing.Wait()
 	if due, err := e.isDue(); !due || err != nil {

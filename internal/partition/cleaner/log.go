@@ -43,7 +43,7 @@ type Log interface {
 	CheckEpoch(b batch.Batch) error
 	// Modified returns when the file of a segment was last appended to.
 	Modified(s *segment.Segment) (time.Time, error)
-	// Flushes returns a number that changes whenever a log of the store flushes its own files for appends.
+	// Flushes returns a number that changes whenever appends to any log of the store are flushed.
 	Flushes() int64
 	// Roll begins a new segment, unless the active one is empty.
 	Roll() error

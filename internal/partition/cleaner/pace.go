@@ -6,6 +6,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/bandwidth"
 	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/basics/work"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 )
 
@@ -15,14 +16,8 @@ const (
 	// busyStepBytes is the same while appends are flushed. A flush may have to wait for the processor
 	// until the step ends.
 	busyStepBytes = 256 << 10
-	// pauseFactor is how many times as long as it has worked the cleaner pauses while appends are
-	// flushed. pauseMax limits one such pause, since a step may have waited for something else.
-	pauseFactor = 3
-	pauseMax    = 100 * time.Millisecond
 	// busyPieceBytes is the size of a write while appends are flushed.
 	busyPieceBytes = 32 << 10
-	// busyFor is how long after a flush more are expected.
-	busyFor = 100 * time.Millisecond
 	// borrowedPause is the time between two looks at whether another process has ended its copy.
 	borrowedPause = 100 * time.Millisecond
 )
@@ -32,14 +27,18 @@ type pace struct {
 	ctx       context.Context
 	limit     int64              // Options.BytesPerSecond; negative: no pauses
 	bandwidth *bandwidth.Limiter // of all runs together; nil unless limit is positive
-	flushes   func() int64       // changes whenever appends are flushed
+	appends   work.Pace          // set by begin
 	progress  func(done, total int64)
 
 	done, total int64 // bytes read
 	pending     int64 // bytes read and written in this step
 	began       time.Time
-	flushed     int64
-	busyUntil   time.Time
+}
+
+// begin begins the first step of the work on a log.
+func (p *pace) begin(l Log) {
+	p.began = time.Now()
+	p.appends = work.NewPace(l.Flushes)
 }
 
 func (p *pace) read(n int) error {
@@ -49,7 +48,7 @@ func (p *pace) read(n int) error {
 
 func (p *pace) wrote(n int) error {
 	most := int64(stepBytes)
-	if p.began.Before(p.busyUntil) {
+	if p.appends.ExpectsFlushes(p.began) {
 		most = busyStepBytes
 	}
 	if p.pending += int64(n); p.pending < most && (p.limit <= 0 || p.pending < p.limit/10) {
@@ -84,25 +83,14 @@ func (p *pace) pause(now time.Time) time.Duration {
 	case p.limit > 0:
 		return p.bandwidth.Reserve(int(p.pending), now.Sub(p.began))
 	}
-	if p.isBusy(now) {
-		return min(pauseFactor*now.Sub(p.began), pauseMax)
-	}
-	return 0
-}
-
-// isBusy reports whether appends were flushed lately.
-func (p *pace) isBusy(now time.Time) bool {
-	if flushed := p.flushes(); flushed != p.flushed {
-		p.flushed, p.busyUntil = flushed, now.Add(busyFor)
-	}
-	return now.Before(p.busyUntil)
+	return p.appends.Pause(p.began, now)
 }
 
 // piece is called after each write to the device, and returns the size of the next one. A flush of
 // appends waits for all that the device got before it. So while there are flushes, the pieces are
 // small and each ends a step.
 func (p *pace) piece() (int, error) {
-	if p.limit < 0 || !p.isBusy(time.Now()) {
+	if p.limit < 0 || !p.appends.IsBusy(time.Now()) {
 		return segment.PieceBytesMax, nil
 	}
 	return busyPieceBytes, p.step()

@@ -50,8 +50,7 @@ const restartsMax = 8
 // result has what was done until then.
 func (c *Cleaner) clean(ctx context.Context, t Target, req Request) (Result, error) {
 	r := &run{Target: t, Request: req, cleaner: c, ctx: ctx}
-	r.pace = pace{ctx: ctx, limit: c.options.BytesPerSecond, bandwidth: c.bandwidth, progress: req.Progress,
-		flushes: func() int64 { return c.store.Flushes() + t.Log.Flushes() }}
+	r.pace = pace{ctx: ctx, limit: c.options.BytesPerSecond, bandwidth: c.bandwidth, progress: req.Progress}
 	defer r.filter.close()
 	began := time.Now()
 	err := r.rounds()
@@ -110,7 +109,7 @@ func (r *run) begin() (s State, err error) {
 	} else {
 		s, err = r.Log.Secure(r.ctx)
 	}
-	r.pace.began, r.pace.flushed = time.Now(), r.pace.flushes()
+	r.pace.begin(r.Log)
 	return s, err
 }
 

@@ -26,7 +26,6 @@ type compaction struct {
 // compactionStore is what compaction needs of its catalog.
 type compactionStore interface {
 	emptyJournal(context.Context) error
-	JournalStats() wal.Stats
 	Report(Event)
 }
 
@@ -101,8 +100,6 @@ func (k *compaction) SetCleaned(t cleaner.Target, offset int64) error {
 func (k *compaction) EmptyJournal(ctx context.Context) error { return k.store.emptyJournal(ctx) }
 
 func (k *compaction) Borrowed() bool { return vfs.Borrowed(k.o.Log.FS, k.o.Dir) }
-
-func (k *compaction) Flushes() int64 { return k.store.JournalStats().Runs }
 
 func (k *compaction) Report(e Event) { k.store.Report(e) }
 
