@@ -37,6 +37,7 @@ type FullFile interface {
 	timeSetter
 	windowOpener
 	sender
+	orphanChecker
 }
 
 // These interfaces concern safety. Each comment names the protection, and the safe path without the interface.
@@ -87,6 +88,12 @@ type (
 	// the underlying file.
 	holderFinder interface {
 		Holder(name string) string
+	}
+
+	// orphanChecker keeps a removed file from being shortened while a backup or a reader has it. Without it, the
+	// file is never shortened.
+	orphanChecker interface {
+		CheckOrphan() error
 	}
 
 	// identifier is an fs.FileInfo of a view of a file. It lets readers notice a replaced segment. Without it,

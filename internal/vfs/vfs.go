@@ -25,6 +25,7 @@
 //   - Without mmap of segments, or without sendfile, reads copy the records.
 //   - Without MADV_POPULATE_READ, it touches each page of a mapping to load it.
 //   - Without reflinks, backups use hard links. Without those, they copy the files.
+//   - Without leases, a removed segment is freed in one piece.
 //   - Without utimensat, a compacted segment gets a new modification time.
 //   - Without /proc/sys/kernel/random/boot_id, appends with os durability go directly to their segments, and
 //     every crash counts as a power loss.

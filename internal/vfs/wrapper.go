@@ -88,6 +88,9 @@ func (w FileWrapper) SendFile(socket uintptr, pos int64, n int) (int, error) {
 	return SendFile(w.File, socket, pos, n)
 }
 
+// CheckOrphan implements the function CheckOrphan.
+func (w FileWrapper) CheckOrphan() error { return CheckOrphan(w.File) }
+
 // ReadWrapper is a FileWrapper for a type whose ReadAt must see every read. It refuses the two optional methods
 // that read without ReadAt.
 type ReadWrapper struct{ FileWrapper }

@@ -165,6 +165,7 @@ func (f *file) Unwrap() vfs.File              { return f.inner }
 func (f *file) StartSync(pos, n int64) error  { return vfs.StartSync(f.inner, pos, n) }
 func (f *file) SyncRange(pos, n int64) error  { return vfs.SyncRange(f.inner, pos, n) }
 func (f *file) DataEnd(size int64) int64      { return vfs.DataEnd(f.inner, size) }
+func (f *file) CheckOrphan() error            { return vfs.CheckOrphan(f.inner) }
 func (f *file) SetModified(t time.Time) error { return vfs.SetModified(f.inner, t) }
 
 func (f *file) op(kind Kind, pos int64, size int) Op {

@@ -131,6 +131,7 @@ type spyFile struct {
 }
 
 func (f spyFile) StartSync(_, _ int64) error                { return f.spy.record("StartSync") }
+func (f spyFile) CheckOrphan() error                        { return f.spy.record("CheckOrphan") }
 func (f spyFile) SetModified(time.Time) error               { return f.spy.record("SetModified") }
 func (f spyFile) OpenWindow(_, _ int64) (vfs.Window, error) { return nil, f.spy.record("OpenWindow") }
 func (f spyFile) SendFile(uintptr, int64, int) (int, error) { return 0, f.spy.record("SendFile") }
