@@ -116,7 +116,7 @@ func loadFrom(o Options, source logscan.Source, pointsFile *logdir.PointsFile) (
 	l.config.Store(&l.o.Config)
 	l.indexed = map[int64]int64{}
 	l.advance.init(l)
-	l.maintainMu.unlocked, l.flushMu.flushDetached = l.deliver, l.flushDetached
+	l.maintainMu.unlocked, l.flushMu.flushDetached = l.afterMaintenance, l.flushDetached
 	l.sleepers.New, l.jobs = newSleeper, l.o.Workers.jobsOf(l)
 	l.env = &segment.Environment{FS: l.o.FS, Dir: l.o.Dir, Files: l.o.Files, IndexIntervalBytes: l.o.Config.IndexIntervalBytes,
 		SyncLog: l.syncIdle, Txns: l.rebuildTxns, Rebuilt: l.indexRebuilt, Buffered: l.o.Backing != nil, Topic: l.o.TopicID, Partition: l.o.Partition.Index}
@@ -154,7 +154,8 @@ func (p *loader) load() error {
 		return err
 	}
 	// Until Recover has written the pieces, all reads see them in their places.
-	l.o.FS, l.env.FS, p.pieces = over.FS, over.FS, over.Pieces
+	l.useFS(over.FS)
+	p.pieces = over.Pieces
 	options := logscan.PlanOptions{IndexIntervalBytes: l.o.Config.IndexIntervalBytes, ReadAround: l.o.ReadAround}
 	if !l.o.Clean { // otherwise there is a snapshot at the end
 		options.Follower = p

@@ -179,7 +179,9 @@ func (p *loader) writePieces() error {
 	}
 	written, err := p.source.WritePieces(p.pieces, logscan.WriteOptions{Missing: l.level() == DurabilityOS && !l.o.Journaled, Unsynced: p.pace == deferData})
 	if err == nil {
-		l.o.FS, l.env.FS, p.pieces, p.wrote = p.source.FS, p.source.FS, written, true
+		l.useFS(p.source.FS)
+		p.pieces = written
+		p.wrote = true
 	}
 	return err
 }
