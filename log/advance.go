@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/partition/freeing"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/internal/appendlock"
@@ -415,15 +416,18 @@ func (t *traffic) recent(now time.Time, appended int64) int64 {
 func (t *traffic) restart(now time.Time, appended int64) { *t = traffic{began: now, base: appended} }
 
 // advanceSet has the logs that may hold space in advance, so that it can be taken back when any of them finds the
-// disk full. All logs with the same Workers share one.
+// disk full. It takes the space of removed segments too. All logs with the same Workers share one.
 type advanceSet struct {
-	room *Room // nil for a log without Workers
+	// Both are nil for a log without Workers.
+	room  *Room
+	freer *freeing.Freer
 
 	// withheld counts the appends that are repeated after giveBack. No log allocates in advance meanwhile.
 	withheld atomic.Int32
 	given    atomic.Int64 // how often giveBack has freed space
 
-	// givingMu is held during giveBack. Only advance.fileMu, growth.mu, the keeper's lock and leaves are taken under it.
+	// givingMu is held during giveBack. Only advance.fileMu, growth.mu, the keeper's lock, the freer's turn and
+	// leaves are taken under it.
 	givingMu sync.Mutex
 
 	mu   sync.Mutex // only leaves are taken under it
@@ -473,6 +477,9 @@ func (s *advanceSet) held() (bytes int64) {
 	for _, a := range s.all() {
 		bytes += a.held()
 	}
+	if s.freer != nil {
+		bytes += s.freer.Backlog()
+	}
 	return bytes
 }
 
@@ -482,7 +489,7 @@ func (s *advanceSet) giveBack() bool {
 	before := s.given.Load()
 	s.givingMu.Lock()
 	defer s.givingMu.Unlock()
-	freed := false
+	freed := s.freer != nil && s.freer.FreeAll()
 	for _, a := range s.all() {
 		freed = a.giveBack() || freed
 		s.removeIfIdle(a)
@@ -517,7 +524,8 @@ func (s *advanceSet) shrinkQuiet() {
 	}
 }
 
-// GiveBack frees the space that the logs of w have allocated in advance, and reports whether there was any.
+// GiveBack frees the space that the logs of w have allocated in advance, and that of their removed segments. It
+// reports whether there was any.
 func (held) GiveBack(w *Workers) bool { return w.advances.giveBack() }
 
 // Relief returns a function like GiveBack for one operation, which is repeated while the function returns true.

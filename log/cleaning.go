@@ -222,6 +222,9 @@ func (c cleaning) Flushes() int64 { return c.log.o.Workers.countFlushes() }
 func (c cleaning) Roll() error { return c.log.Roll() }
 
 func (c cleaning) Create(ctx context.Context, base int64) (cleaned *segment.Cleaned, err error) {
+	if free, _ := vfs.Space(c.log.env.FS, c.log.env.Dir); free < 0 { // The copy may need the space of removed segments.
+		c.log.o.Workers.freeRemoved()
+	}
 	err = c.locked(ctx, func() (err error) {
 		cleaned, err = segment.CreateCleaned(c.log.env, base, c.log.config.Load().IndexIntervalBytes)
 		return err
@@ -229,7 +232,7 @@ func (c cleaning) Create(ctx context.Context, base int64) (cleaned *segment.Clea
 	return cleaned, err
 }
 
-// Shortfall takes the space that logs have allocated in advance, if that is enough.
+// Shortfall takes the space of removed segments and what logs have allocated in advance, if that is enough.
 func (c cleaning) Shortfall(bytes int64) int64 {
 	lacking := segment.Shortfall(c.log.env, bytes, bytes)
 	if set := c.log.advance.set; lacking > 0 && lacking <= set.held() && set.giveBack() {
@@ -250,7 +253,9 @@ func (c cleaning) TryAllocate(ctx context.Context, base, bytes int64) error {
 		}
 		cleaned.Abandon()
 	}
-	return errors.Join(err, c.Discard())
+	err = errors.Join(err, c.Discard())
+	c.log.o.Workers.freeRemoved() // The copy needs this very space.
+	return err
 }
 
 func (c cleaning) Discard() error {
@@ -270,23 +275,7 @@ var errCopying = errors.New("log: a copy of the partition is in progress; compac
 // copyPause is the time between two looks at whether copies have ended.
 const copyPause = 20 * time.Millisecond
 
-// pinnedBytes is the size from which an old segment stays open during its swap. The file system
-// frees its blocks when it is closed, which takes long, and no lock is held then.
-const pinnedBytes = 8 << 20
-
-func (c cleaning) Replace(ctx context.Context, old []*segment.Segment, cleaned []*segment.Cleaned, freeing *sync.WaitGroup) error {
-	var pinned []*segment.Handle
-	largest := c.log.config.Load().SegmentBytes
-	defer func() { c.free(pinned, largest, freeing) }()
-	for _, s := range old {
-		if s.Size() >= pinnedBytes {
-			h, err := s.Acquire()
-			if err != nil {
-				return err
-			}
-			pinned, largest = append(pinned, h), max(largest, s.Size())
-		}
-	}
+func (c cleaning) Replace(ctx context.Context, old []*segment.Segment, cleaned []*segment.Cleaned) error {
 	for {
 		err := c.locked(ctx, func() error { return c.replace(old, cleaned) })
 		if err != errCopying || c.log.o.Workers.isManual() {
@@ -295,24 +284,6 @@ func (c cleaning) Replace(ctx context.Context, old []*segment.Segment, cleaned [
 		if wait.Sleep(ctx, copyPause) != nil {
 			return context.Cause(ctx)
 		}
-	}
-}
-
-// free releases old segments while the cleaner goes on, unless the next one may need their space.
-func (c cleaning) free(old []*segment.Handle, segmentBytes int64, freeing *sync.WaitGroup) {
-	if len(old) == 0 {
-		return
-	}
-	release := func() {
-		for _, h := range old {
-			_ = h.Release() // it was only read
-		}
-	}
-	space, _ := vfs.Space(c.log.env.FS, c.log.env.Dir)
-	if c.log.o.Workers.isManual() || space < 2*segmentBytes+segment.SpareBytes {
-		release()
-	} else {
-		freeing.Go(release)
 	}
 }
 

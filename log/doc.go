@@ -107,6 +107,7 @@ package log
 //	appendMu                the active segment, the producer table and publishing
 //	the locks of wal        the journal's flushMu, and then the writeMu of a buffer
 //	advanceSet.givingMu     giving back the space in advance of all logs
+//	the freer's turn        one step in freeing a removed segment; a full disk waits for it
 //	advance.fileMu          the prepared file of one log
 //	growth.mu               the length of an active segment's file, in package segment
 //
@@ -131,9 +132,10 @@ package log
 //	flush queue, 1             flushes the appends that have neither a journal nor a waiting caller
 //	write-back queues, 2 to 16 write buffers to segments, extend large segments, and reclaim memory from idle logs
 //	seal queue, 2              seal segments, write producer snapshots, and prepare the next segments
+//	freer, 1                   frees the blocks of removed segments; see package freeing
 //
 // One more starts only to wake a crowd of waiters in steps, and never blocks. A log that holds much space in advance
-// has a timer, which frees that space when the log has become quiet. A log from Open has one queue of each kind, and
+// has a timer, which frees that space when the log has become quiet. A log from Open has one of each kind, and
 // one goroutine for checkpoints, retention and the expiry of producers.
 //
 // # Recovery

@@ -2,11 +2,33 @@ package log
 
 import "github.com/oncelog/oncelog/internal/vfs"
 
-// useFS sets the file system of a log that is being opened.
+// This file connects the logs to package freeing, and to the pace of background work.
+
+// useFS sets the file system of a log that is being opened. Its segments leave their blocks to the workers when they
+// are removed, unless recovery or a full disk may need the space at once.
 func (l *Log) useFS(fsys vfs.FS) {
 	l.o.FS = fsys
 	l.env.FS = fsys
+	if w := l.o.Workers; w != nil {
+		l.env.FS = w.freer.Defer(fsys, func() bool { return l.life.is(stageOpened) && l.shortage() == nil })
+	}
 }
 
-// afterMaintenance is called whenever maintainMu was unlocked.
-func (l *Log) afterMaintenance() { l.deliver() }
+// afterMaintenance is called whenever maintainMu was unlocked. Manual workers free the removed segments then.
+func (l *Log) afterMaintenance() {
+	if w := l.o.Workers; w.isManual() {
+		w.freer.FreeNow()
+	}
+	l.deliver()
+}
+
+// freeRemoved frees the blocks of all removed segments at once, and reports whether there were any. w may be nil.
+func (w *Workers) freeRemoved() bool { return w != nil && w.freer.FreeAll() }
+
+// DeferFreeing returns a file system for the directories of closed logs, which leaves the blocks of their segments to w.
+func (held) DeferFreeing(w *Workers, fsys vfs.FS) vfs.FS {
+	if w.isManual() {
+		return fsys
+	}
+	return w.freer.Defer(fsys, func() bool { return !w.room.IsShort() })
+}

@@ -13,20 +13,22 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/basics/work"
+	"github.com/oncelog/oncelog/internal/partition/freeing"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/log/internal/frontier"
 	"github.com/oncelog/oncelog/log/internal/throttle"
 )
 
 // Workers has background goroutines that several logs can share through Options.Workers. They flush the appends
-// for which no caller waits, write buffered data to the segments, seal finished segments and prepare the next
-// ones.
+// for which no caller waits, write buffered data to the segments, seal finished segments, prepare the next
+// ones, and free the disk space of removed ones.
 type Workers struct {
 	flushes *work.Queue
 	seals   *work.Queue
 	memory  memoryWork // has the queues for write-back
+	freer   *freeing.Freer
 
-	stop  context.CancelFunc // ends every goroutine; nil for manual workers
+	stop  func() // ends every goroutine, and frees the removed segments; nil for manual workers
 	group sync.WaitGroup
 
 	wakes    *frontier.WakeQueue
@@ -47,8 +49,12 @@ func NewWorkers(n int) *Workers { return startWorkers(n, writeShards()) }
 
 func startWorkers(sealers, shards int) *Workers {
 	w := newWorkers(shards)
-	ctx, stop := context.WithCancel(context.Background())
-	w.stop = stop
+	ctx, cancel := context.WithCancel(context.Background())
+	w.stop = func() {
+		cancel()
+		w.freer.Close()
+	}
+	w.group.Go(func() { w.freer.Serve(ctx, w.countFlushes) })
 	w.group.Go(func() { w.flushes.Serve(ctx) })
 	for range max(sealers, 1) {
 		w.group.Go(func() { w.seals.Serve(ctx) })
@@ -67,9 +73,11 @@ func newWorkers(shards int) *Workers {
 	w := &Workers{
 		flushes: work.NewQueue(wal.FlushInterval, isTemporary),
 		seals:   work.NewQueue(0, isTemporary),
+		freer:   freeing.New(),
 		wakes:   frontier.NewWakeQueue(runtime.Gosched),
 	}
 	w.advances.room = &w.room
+	w.advances.freer = w.freer
 	for range shards {
 		w.memory.addShard()
 	}

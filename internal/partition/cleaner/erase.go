@@ -34,7 +34,6 @@ func (c *Cleaner) EraseBelow(ctx context.Context, t Target, start int64, emptyJo
 	e.pace = pace{ctx: ctx, limit: c.options.BytesPerSecond, bandwidth: c.bandwidth}
 	e.pace.begin(t.Log)
 	defer e.filter.close()
-	defer e.freeing.Wait()
 	if due, err := e.isDue(); !due || err != nil {
 		return 0, err
 	}
@@ -141,7 +140,7 @@ func (e *erasure) replace(s *State) (err error) {
 	if err != nil {
 		return err
 	}
-	return e.Log.Replace(e.ctx, s.Segments[:1], e.parts, &e.freeing)
+	return e.Log.Replace(e.ctx, s.Segments[:1], e.parts)
 }
 
 func (e *erasure) last() *segment.Cleaned { return e.parts[len(e.parts)-1] }

@@ -3,7 +3,6 @@ package cleaner
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
@@ -55,8 +54,8 @@ type Log interface {
 	// Create begins a replacement. It must be passed to Replace, or be followed by Discard.
 	Create(ctx context.Context, base int64) (*segment.Cleaned, error)
 	// Replace replaces consecutive segments by finished ones with the same offsets. The space of
-	// the old ones is free when freeing is done.
-	Replace(ctx context.Context, old []*segment.Segment, cleaned []*segment.Cleaned, freeing *sync.WaitGroup) error
+	// the old ones may become free later, at the latest when Shortfall needs it.
+	Replace(ctx context.Context, old []*segment.Segment, cleaned []*segment.Cleaned) error
 	// Discard removes the files of replacements that will not be used.
 	Discard() error
 }

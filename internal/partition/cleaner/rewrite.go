@@ -211,8 +211,7 @@ func (g *group) finish() error {
 	if err != nil {
 		return err
 	}
-	g.run.freeing.Wait()
-	return g.run.Log.Replace(g.run.ctx, g.old, g.cleaned, &g.run.freeing)
+	return g.run.Log.Replace(g.run.ctx, g.old, g.cleaned)
 }
 
 // discard removes a replacement after an error.

@@ -3,7 +3,6 @@ package cleaner
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/partition/segment"
@@ -39,7 +38,6 @@ type run struct {
 	filter  filter
 	counted int64 // of a dry run: the end of its last round
 	freed   int64
-	freeing sync.WaitGroup // the segments of the last swap
 	result  Result
 }
 
@@ -57,7 +55,6 @@ func (c *Cleaner) clean(ctx context.Context, t Target, req Request) (Result, err
 	for errors.Is(err, errKeepsMore) {
 		err = r.rounds()
 	}
-	r.freeing.Wait()
 	if err == nil && req.Progress != nil {
 		req.Progress(r.pace.done, r.pace.done)
 	}

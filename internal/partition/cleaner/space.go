@@ -83,7 +83,6 @@ func (r *run) fittingEnd(c scan, i, j int) (int, error) {
 	if r.DryRun || r.Log.Shortfall(size) == 0 {
 		return j, nil
 	}
-	r.freeing.Wait()
 	written, unmapped := maps.Clone(r.filter.written), r.filter.unmapped
 	defer func() { r.filter.written, r.filter.unmapped = written, unmapped }()
 	bytes, changes := int64(0), false

@@ -69,7 +69,8 @@ const metadataBytes = 512 << 10
 func newReserve(o *Options, logs *log.Workers) *reserve {
 	size := min(max(o.JournalBytes/2, reserveBytesMin), reserveBytesMax)
 	file := vfs.Reserved{FS: o.Log.FS, Path: filepath.Join(o.Dir, parkedReserveFile)}
-	return &reserve{fs: o.Log.FS, dir: o.Dir, file: file, usual: size, size: size, room: logs.Room(), logs: logs, isParked: true,
+	fsys := hook.DeferFreeing(logs, o.Log.FS) // It lies below withReserve, so that no step of freeing waits for space.
+	return &reserve{fs: fsys, dir: o.Dir, file: file, usual: size, size: size, room: logs.Room(), logs: logs, isParked: true,
 		ofNode: o.Node.Member}
 }
 

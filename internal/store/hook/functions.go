@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -19,11 +20,14 @@ func CheckIsolation(i log.Isolation) error { return log.Hold(nil, owner.Store())
 // Intact returns log.ErrFault if the bytes of f have changed.
 func Intact(f *log.Fetched) error { return log.Hold(nil, owner.Store()).Intact(f) }
 
-// GiveBack frees the space that the logs of w have allocated in advance, and reports whether there was any.
+// GiveBack frees the space that the logs of w hold without using it, and reports whether there was any.
 func GiveBack(w *log.Workers) bool { return Log(nil).GiveBack(w) }
 
 // Relief returns a function like GiveBack for one operation, which is repeated while the function returns true.
 func Relief(w *log.Workers) func() bool { return Log(nil).Relief(w) }
+
+// DeferFreeing returns a file system that leaves the blocks of removed segments to w.
+func DeferFreeing(w *log.Workers, fsys vfs.FS) vfs.FS { return Log(nil).DeferFreeing(w, fsys) }
 
 // OnRemoval makes the logs of w call removed whenever they have removed records.
 func OnRemoval(w *log.Workers, removed func()) { Log(nil).OnRemoval(w, removed) }
