@@ -189,7 +189,11 @@ func (l *Log) beginAtLocked(ctx context.Context, offset int64) error {
 	if err := errors.Join(l.snapshots.RemoveBelow(offset), l.snapshots.RemoveAbove(offset)); err != nil {
 		return err
 	}
-	s, err := l.createSegment(offset, false, 0)
+	var s *segment.Segment
+	err := l.withSpare(func() (err error) {
+		s, err = l.createSegment(offset, false, 0)
+		return err
+	})
 	if err != nil {
 		return err
 	}

@@ -355,12 +355,15 @@ func (l *Log) withReserve(do func() error) error {
 	return l.withSpare(func() error { return l.o.Workers.withReserve(do) })
 }
 
-// withSpare is withReserve with the log's own space only.
+// withSpare is withReserve with only the space of removed segments and the log's own.
 func (l *Log) withSpare(do func() error) error {
 	for tries := 1; ; tries++ {
 		err := do()
 		if !vfs.IsFull(err) || tries == reserveTries {
 			return err
+		}
+		if l.o.Workers.freeRemoved() {
+			continue
 		}
 		released, releaseErr := l.alone.spare.Load().Release()
 		if releaseErr != nil {

@@ -194,6 +194,11 @@ func TestStore_ManualFreesWithoutLock(t *testing.T) {
 	}
 }
 
+// hiddenSpace is a file system with a quota, which its free space does not show.
+type hiddenSpace struct{ vfs.Wrapper }
+
+func (hiddenSpace) Space(string) (free, total int64) { return -1, -1 }
+
 // The clock stands still, so the space can only come from the operation that lacks it.
 func TestFullDisk_GetsRemovedSegmentsAtOnce(t *testing.T) {
 	t.Run("append", func(t *testing.T) {
@@ -207,6 +212,15 @@ func TestFullDisk_GetsRemovedSegmentsAtOnce(t *testing.T) {
 				must(t, err)
 			}
 			mem.SetCapacity(0)
+		})
+	})
+	t.Run("Reset", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			mem := vfs.NewMem()
+			l := openFilledLog(t, log.Options{FS: hiddenSpace{vfs.Wrapper{FS: mem}}})
+			synctest.Wait()
+			mem.SetCapacity(segmentBytes / 2)
+			must(t, l.Reset(t.Context(), 100))
 		})
 	})
 }
