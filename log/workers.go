@@ -124,6 +124,9 @@ func (w *Workers) countFlushes() int64 {
 	return count
 }
 
+// Pace returns the pace for background work that begins now beside the logs of w, which may be nil.
+func (held) Pace(w *Workers) work.Pace { return work.NewPace(w.countFlushes) }
+
 // jobs is the background work of one log. Without Workers, all are nil and never run.
 type jobs struct {
 	flush     *work.Job // makes appends durable that have neither a waiting caller nor a journal

@@ -23,7 +23,7 @@ type deferredSyncs struct {
 type syncStore interface {
 	serving() []*partition
 	settle(context.Context, []*partition) []error
-	checkpointSome(context.Context, []*partition) map[topic.Partition]error
+	checkpointNow(context.Context, []*partition) map[topic.Partition]error
 	failed(tp topic.Partition, what string, err error)
 }
 
@@ -59,7 +59,7 @@ func (d *deferredSyncs) catchUp(chosen func(*log.Log) bool) {
 		return
 	}
 	sortPartitions(due)
-	for tp, err := range d.store.checkpointSome(d.background, due) {
+	for tp, err := range d.store.checkpointNow(d.background, due) {
 		d.store.failed(tp, "checkpoint", err) // the next checkpoint tries it again
 	}
 }

@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/work"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -16,20 +19,26 @@ func (c *Catalog) Checkpoint(ctx context.Context) error {
 	return c.checkpointAll(ctx, list)
 }
 
-// checkpointAll is checkpointSome, with the errors joined.
+// checkpointAll is checkpointNow, with the errors joined.
 func (c *Catalog) checkpointAll(ctx context.Context, list []*partition) error {
 	var errs errorList
-	for _, err := range c.checkpointSome(ctx, list) {
+	for _, err := range c.checkpointNow(ctx, list) {
 		errs.add(err)
 	}
 	return errs.join()
 }
 
-// checkpointSome checkpoints logs, records all their points with one rewrite of the files, and
+// checkpointNow is checkpointSome at full speed, for a checkpoint that a caller or an append may be waiting for.
+func (c *Catalog) checkpointNow(ctx context.Context, list []*partition) map[topic.Partition]error {
+	defer c.space.hurry()()
+	return c.checkpointSome(ctx, list)
+}
+
+// checkpointSome checkpoints logs at the pace, records all their points with one rewrite of the files, and
 // returns the errors by partition.
 func (c *Catalog) checkpointSome(ctx context.Context, list []*partition) map[topic.Partition]error {
 	errs := make([]error, len(list))
-	_ = inParallel(len(list), c.o.Parallelism, func(i int) error {
+	_ = c.checkpointEach(ctx, len(list), func(i int) error {
 		errs[i] = list[i].log.CheckpointTo(ctx, func(points log.Points) { c.enter(list[i], points) })
 		return nil
 	})
@@ -41,6 +50,47 @@ func (c *Catalog) checkpointSome(ctx context.Context, list []*partition) map[top
 		}
 	}
 	return failed
+}
+
+const (
+	// pacedTime is the time after which a paced checkpoint has begun all its syncs.
+	pacedTime = time.Second
+	// pacedIntervalShare limits that time to a fraction of Options.CheckpointInterval.
+	pacedIntervalShare = 4
+	// pacedPressure is the pressure of the journal at which it has begun them, however early that is.
+	pacedPressure = 0.6
+)
+
+// checkpointEach is inParallel for the logs of a checkpoint, whose syncs yield to the flushes of appends.
+//
+// The share of the logs that is left never exceeds the share of the journal's half that is left. So if checkpoints at
+// full speed keep up with the appends, paced ones do too, even if the rate of appends jumps.
+func (c *Catalog) checkpointEach(ctx context.Context, n int, do func(i int) error) error {
+	if c.o.Manual || n <= c.o.Parallelism {
+		return inParallel(n, c.o.Parallelism, do)
+	}
+	began, flushed := time.Now(), c.JournalStats().Bytes
+	due := func() float64 { return c.dueShare(time.Since(began), c.JournalStats().Bytes-flushed) }
+	schedule := work.NewSchedule(hook.Pace(c.workers), n, c.o.Parallelism, due)
+	return inParallel(n, c.o.Parallelism, func(i int) (err error) {
+		schedule.Do(ctx, func() { err = do(i) })
+		return err
+	})
+}
+
+// dueShare returns the share of its logs that a checkpoint must have begun after some time and some flushed bytes.
+func (c *Catalog) dueShare(elapsed time.Duration, flushed int64) float64 {
+	isShort := c.workers != nil && c.workers.Room().IsShort()
+	limit := min(pacedTime, c.o.CheckpointInterval/pacedIntervalShare)
+	if isShort || elapsed >= limit || c.space.waiters.Load() > 0 || c.closed.Load() {
+		return 1
+	}
+	// The bytes count even without a journal file, because a cluster node measures its disk only between checkpoints.
+	pressure := float64(flushed) / float64(c.o.JournalBytes/2)
+	if j := c.journal(); j != nil {
+		pressure = max(pressure, j.Pressure())
+	}
+	return min(max(pressure/pacedPressure, float64(elapsed)/float64(limit)), 1)
 }
 
 // recordPoints writes the points of all partitions, as Checkpoints.Write does, and then lets the

@@ -22,8 +22,9 @@ import (
 type journalSpace struct {
 	c       *Catalog
 	queue   *work.Queue
-	job     *work.Job   // calls tryFree; the journal schedules it when a half is full
-	drained atomic.Bool // Close has flushed the journal, and no half is freed any more
+	job     *work.Job    // calls tryFree; the journal schedules it when a half is full
+	drained atomic.Bool  // Close has flushed the journal, and no half is freed any more
+	waiters atomic.Int32 // see hurry
 
 	// mu is held to free half of the journal and to change the rescue file, which freeing reads. It is
 	// locked after Catalog.changeMu.
@@ -40,17 +41,29 @@ func newJournalSpace(c *Catalog) *journalSpace {
 	return s
 }
 
-// free makes the checkpoints that free the closed half of the journal, if there is one.
+// hurry makes all checkpoints run at full speed, until the caller calls end.
+func (s *journalSpace) hurry() (end func()) {
+	s.waiters.Add(1)
+	return func() { s.waiters.Add(-1) }
+}
+
+// free is freeAtPace at full speed. It also speeds up the goroutine that may be freeing the half already.
+func (s *journalSpace) free(ctx context.Context) error {
+	defer s.hurry()()
+	return s.freeAtPace(ctx)
+}
+
+// freeAtPace makes the checkpoints that free the closed half of the journal, if there is one.
 // What a failed partition cannot checkpoint goes to the rescue file. If the disk is full or
 // no descriptor is left, the half stays as it is, and is tried again. Any other failure ends
 // the journal, and with it appends of the whole store.
-func (s *journalSpace) free(ctx context.Context) error {
+func (s *journalSpace) freeAtPace(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.freeLocked(ctx)
 }
 
-// freeLocked is free with mu held.
+// freeLocked is freeAtPace with mu held.
 func (s *journalSpace) freeLocked(ctx context.Context) error {
 	c := s.c
 	j := c.journal()

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/basics/work"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -28,6 +29,9 @@ func Relief(w *log.Workers) func() bool { return Log(nil).Relief(w) }
 
 // DeferFreeing returns a file system that leaves the blocks of removed segments to w.
 func DeferFreeing(w *log.Workers, fsys vfs.FS) vfs.FS { return Log(nil).DeferFreeing(w, fsys) }
+
+// Pace returns the pace for background work that begins now beside the logs of w.
+func Pace(w *log.Workers) work.Pace { return Log(nil).Pace(w) }
 
 // OnRemoval makes the logs of w call removed whenever they have removed records.
 func OnRemoval(w *log.Workers, removed func()) { Log(nil).OnRemoval(w, removed) }

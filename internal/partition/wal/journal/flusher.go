@@ -151,6 +151,7 @@ func (j *Journal) release() {
 		if a := int32(j.admission()); j.admitted.Load() != a {
 			j.admitted.Store(a)
 		}
+		j.notePressure()
 		blocked, progress, full := j.LacksRoom() || j.isBusy(), j.progress, j.full
 		j.progress, j.full = false, false
 		if !j.manyCores {

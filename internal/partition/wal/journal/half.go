@@ -101,6 +101,27 @@ func (j *Journal) runOutOfSpace() {
 // LacksRoom reports whether the last flush found no room and nothing has changed since. It takes no lock.
 func (j *Journal) LacksRoom() bool { return j.lacksRoom.Load() }
 
+// Pressure returns how close appends are to waiting for Free. That is the used share of the current half while the
+// other one is closed, 1 if they wait already, and otherwise 0. It takes no lock.
+func (j *Journal) Pressure() float64 {
+	if j.LacksRoom() {
+		return 1
+	}
+	return float64(j.filled.Load()) / float64(j.o.halfBytes())
+}
+
+// notePressure updates the result of Pressure. The caller holds flushMu.
+func (j *Journal) notePressure() {
+	filled := int64(0)
+	if j.halves[1-j.current].closed {
+		start, _ := j.header.half(j.current)
+		filled = j.pos - start
+	}
+	if j.filled.Load() != filled {
+		j.filled.Store(filled)
+	}
+}
+
 // IsOutOfSpace reports whether the journal can write nothing until the disk has space. What is queued stays
 // queued, and becomes durable then. It takes no lock.
 func (j *Journal) IsOutOfSpace() bool { return j.outOfSpace.Load() }

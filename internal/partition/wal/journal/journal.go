@@ -74,6 +74,7 @@ type Journal struct {
 	outOfSpace atomic.Bool  // see IsOutOfSpace; written with flushMu held
 	lacksRoom  atomic.Bool  // see LacksRoom; likewise
 	admitted   atomic.Int32 // the admission at the last release; likewise
+	filled     atomic.Int64 // see Pressure, in bytes; likewise
 
 	flushMu  wait.Handover // being the flusher; guards all below. Only release unlocks it
 	closed   bool
