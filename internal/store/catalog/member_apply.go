@@ -179,7 +179,7 @@ func (a *applier) checkpoint(ctx context.Context, copied bool) (index uint64, er
 		return 0, err
 	}
 	list := c.all()
-	err = inParallel(len(list), c.o.Parallelism, func(i int) error {
+	err = c.checkpointEach(ctx, len(list), func(i int) error {
 		p := list[i]
 		if p.log == nil {
 			return nil
