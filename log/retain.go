@@ -154,15 +154,14 @@ func (l *Log) retained(age time.Duration, bytes int64) (start int64, all bool, e
 	return start, true, nil
 }
 
-// isOlder reports whether every record of a segment is from before a time. If no record has
-// a timestamp, or one has a timestamp in the future (which could be years away, or in
-// nanoseconds), it uses the modification time of the file. All times are in ms.
+// isOlder reports whether every record of a segment is from before a time. If its greatest
+// timestamp is not credible, it uses the modification time of the file. All times are in ms.
 func (l *Log) isOlder(s *segment.Segment, now, than int64) (bool, error) {
 	times, err := s.Times()
 	if err != nil {
 		return false, err
 	}
-	if times.Max.Timestamp >= 0 && times.Max.Timestamp <= now {
+	if segment.IsCredible(times.Max.Timestamp, now) {
 		return times.Max.Timestamp < than, nil
 	}
 	info, err := l.o.FS.Stat(s.Path(segment.KindLog))

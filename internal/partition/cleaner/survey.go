@@ -62,7 +62,7 @@ func (c *Cleaner) survey(t *Target, s *State, active bool) (v survey, err error)
 	if lag := t.Policy.LagMin; lag > 0 {
 		old := c.clock.Ago(lag)
 		for i := s.below(v.from+1) - 1; i < len(s.Segments) && s.Segments[i].Base < v.limit; i++ {
-			newest, err := newestTime(t.Log, s.Segments[i])
+			newest, err := c.newestTime(t.Log, s.Segments[i])
 			if err != nil {
 				return v, err
 			}
@@ -109,7 +109,7 @@ func (c *Cleaner) isOverdue(t *Target, s *segment.Segment) (bool, error) {
 	}
 	first, err := firstTime(s)
 	if err == nil {
-		first, err = orModified(t.Log, s, first)
+		first, err = c.orModified(t.Log, s, first)
 	}
 	return err == nil && first < c.clock.Now()-t.Policy.LagMax.Milliseconds(), err
 }
@@ -129,19 +129,19 @@ func firstTime(s *segment.Segment) (int64, error) {
 }
 
 // newestTime returns the greatest timestamp of a segment, in ms.
-func newestTime(l Log, s *segment.Segment) (int64, error) {
+func (c *Cleaner) newestTime(l Log, s *segment.Segment) (int64, error) {
 	times, err := s.Times()
 	if err != nil {
 		return 0, err
 	}
-	return orModified(l, s, times.Max.Timestamp)
+	return c.orModified(l, s, times.Max.Timestamp)
 }
 
-// orModified returns a timestamp of a segment or, if its records have none, the time of its file.
-func orModified(l Log, s *segment.Segment, timestamp int64) (int64, error) {
-	if timestamp >= 0 {
+// orModified returns a timestamp of a segment or, if that is not credible, the time of its file.
+func (c *Cleaner) orModified(l Log, s *segment.Segment, timestamp int64) (int64, error) {
+	if segment.IsCredible(timestamp, c.clock.Now()) {
 		return timestamp, nil
 	}
 	modified, err := l.Modified(s)
-	return modified.UnixMilli(), err
+	return modified.Add(c.clock.Correction()).UnixMilli(), err
 }

@@ -95,6 +95,10 @@ type Times struct {
 	First int64           // maximum timestamp of the first batch, -1: none; the age of the segment counts from it
 }
 
+// IsCredible reports whether the age of a segment can count from one of its timestamps. A timestamp in the future
+// could be years away, or in nanoseconds. Such a segment, like one without timestamps, ages from when it was written.
+func IsCredible(timestamp, now int64) bool { return timestamp >= 0 && timestamp <= now }
+
 // Handle is an acquired segment with its file and indexes. They stay usable until
 // Release.
 type Handle struct {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -66,6 +67,30 @@ func TestLook_Lags(t *testing.T) {
 	r.now.Add(10_000) // the active segment is overdue too
 	r.Work(t.Context())
 	r.expect(r.committed[2:])
+}
+
+// Both lags count from the time of the file if a record is from a wrong clock.
+func TestLook_LagsWithFutureTimestamp(t *testing.T) {
+	const years = 10 * 365 * 24 * 3_600_000
+	r := newRig(t, oncelog.TopicConfig{CompactionLagMin: 10 * time.Second, CompactionLagMax: 30 * time.Second, DirtyRatioMin: 1}, direct)
+	r.mem.SetClock(r.options.Now)
+	var b batch.Builder
+	b.Reset(nil, batch.Plain)
+	b.Add(r.now.Load()+years, []byte("a"), []byte("1"))
+	raw, err := b.Finish()
+	must(t, err)
+	r.append(raw)
+	r.write(plain, "a=2")
+	r.roll()
+	_, err = r.log().Checkpoint(t.Context())
+	must(t, err)
+	r.now.Add(9_999)
+	r.expectState("lag")
+	r.now.Add(1)
+	r.expectState("ratio")
+	r.now.Add(20_001)
+	r.Work(t.Context())
+	r.expect(r.committed)
 }
 
 func TestLook_Background(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/log"
@@ -104,7 +105,7 @@ func (m *Manager) retained(p partition, start int64) (_ int64, err error) {
 			return start, err
 		}
 		newest := e.MaxTimestamp
-		if newest < 0 || newest > now {
+		if !segment.IsCredible(newest, now) {
 			newest = e.Uploaded
 		}
 		bySize = bySize && excess >= e.Size
