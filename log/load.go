@@ -241,6 +241,7 @@ func (p *loader) openSegments() error {
 }
 
 func (l *Log) indexRebuilt(file string, cause error) {
+	l.summary.Store(nil) // The rebuilt index may have other aborted transactions.
 	l.metrics.indexFallbacks.Add(1)
 	l.event(Event{Kind: EventIndexRebuilt, File: file, Err: cause})
 	l.scheduleIndexes()

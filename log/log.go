@@ -39,6 +39,8 @@ type Log struct {
 	config atomic.Pointer[Config]
 	view   atomic.Pointer[view] // what readers see; replaced under appendMu
 
+	summary atomic.Pointer[summary] // nil until a search needs it
+
 	life     lifecycle          // whether the log takes appends
 	front    frontier.Frontiers // how far the log reaches, and who waits for that
 	sleepers sync.Pool          // of *sleeper

@@ -51,7 +51,7 @@ func (l *Log) OffsetForTime(ms int64, i Isolation) (found TimeOffset, err error)
 	}
 	bound := l.visibleEnd(i) // before the list of segments: what lies below it does not change
 	err = l.withView(func(v *view) error {
-		found, err = timeSearch{log: l}.offsetForTime(v.segments, ms, l.front.LogStart(), bound)
+		found, err = timeSearch{log: l}.offsetForTime(v, ms, l.front.LogStart(), bound)
 		return err
 	})
 	return l.checkSearch(found, bound, err)
@@ -81,8 +81,12 @@ func (l *Log) checkSearch(found TimeOffset, bound int64, err error) (TimeOffset,
 	return found, nil
 }
 
-func (t timeSearch) offsetForTime(segments []*segment.Segment, ms, start, bound int64) (TimeOffset, error) {
-	for _, s := range segments {
+func (t timeSearch) offsetForTime(v *view, ms, start, bound int64) (TimeOffset, error) {
+	first, _, err := t.log.summaryOf(v).firstReaching(ms)
+	if err != nil {
+		return noTimeOffset, err
+	}
+	for _, s := range v.segments[first:] {
 		times, err := s.Times()
 		if err != nil {
 			return noTimeOffset, err
@@ -90,9 +94,7 @@ func (t timeSearch) offsetForTime(segments []*segment.Segment, ms, start, bound 
 		if times.Max.Timestamp < ms {
 			continue
 		}
-		found, err := t.searchTime(s, start, func(h *segment.Handle) int64 {
-			return s.Seek(h, max(s.SeekTime(h, ms-1), start))
-		}, func(at int64) bool { return at >= ms })
+		found, err := t.searchTime(s, start, ms)
 		if err != nil {
 			return noTimeOffset, err
 		}
@@ -116,7 +118,7 @@ func (l *Log) MaxTimestamp(i Isolation) (found TimeOffset, err error) {
 	}
 	bound := l.visibleEnd(i)
 	err = l.withView(func(v *view) error {
-		found, err = timeSearch{log: l}.maxTimestamp(v.segments, l.front.LogStart())
+		found, err = timeSearch{log: l}.maxTimestamp(v, l.front.LogStart())
 		return err
 	})
 	if _, e := l.checkSearch(noTimeOffset, bound, err); e != nil {
@@ -129,40 +131,47 @@ func (l *Log) MaxTimestamp(i Isolation) (found TimeOffset, err error) {
 }
 
 // maxTimestamp returns the first record from start on with the greatest timestamp, whether it is visible or not.
-func (t timeSearch) maxTimestamp(segments []*segment.Segment, start int64) (TimeOffset, error) {
-	found, err := t.maxKnownTimestamp(segments, start)
+func (t timeSearch) maxTimestamp(v *view, start int64) (TimeOffset, error) {
+	found, err := t.maxKnownTimestamp(v, start)
 	if found.Offset >= 0 || err != nil {
 		return found, err
 	}
-	return t.offsetForTime(segments, batch.None, start, math.MaxInt64)
+	return t.offsetForTime(v, batch.None, start, math.MaxInt64)
 }
 
 // maxKnownTimestamp is maxTimestamp for the records that have a timestamp.
-func (t timeSearch) maxKnownTimestamp(segments []*segment.Segment, start int64) (TimeOffset, error) {
-	best, in := int64(-1), (*segment.Segment)(nil)
-	for _, s := range segments {
-		times, err := s.Times()
-		if err != nil {
-			return noTimeOffset, err
-		}
-		if times.Max.Timestamp > best {
-			best, in = times.Max.Timestamp, s
-		}
-	}
-	if in == nil {
+func (t timeSearch) maxKnownTimestamp(v *view, start int64) (TimeOffset, error) {
+	if len(v.segments) == 0 {
 		return noTimeOffset, nil
+	}
+	summary := t.log.summaryOf(v)
+	i, best, err := summary.firstReaching(math.MaxInt64)
+	if err != nil {
+		return noTimeOffset, err
+	}
+	times, err := v.segments[i].Times()
+	if err != nil {
+		return noTimeOffset, err
+	}
+	best = max(best, times.Max.Timestamp)
+	if best < 0 {
+		return noTimeOffset, nil
+	}
+	i, _, err = summary.firstReaching(best)
+	if err != nil {
+		return noTimeOffset, err
 	}
 	// Records before the log start do not count, so the greatest timestamp can differ
 	// from that in the index.
-	if in.Base < start {
-		return t.maxTimestampSince(segments, start)
+	if v.segments[i].Base < start {
+		return t.maxTimestampSince(v.segments, start)
 	}
-	found, err := t.searchTime(in, start, func(*segment.Handle) int64 { return 0 }, func(at int64) bool { return at >= best })
+	found, err := t.searchTime(v.segments[i], start, best)
 	if err != nil {
 		return noTimeOffset, err
 	}
 	if found.Offset < 0 { // compaction has left only the header of that batch
-		return t.maxTimestampSince(segments, start)
+		return t.maxTimestampSince(v.segments, start)
 	}
 	return found, nil
 }
@@ -209,9 +218,8 @@ func (t timeSearch) greatestTime(s *segment.Segment, start int64, best TimeOffse
 	return best, err
 }
 
-// searchTime scans a segment from the position that from returns, and returns the first
-// record at or after start whose timestamp matches.
-func (t timeSearch) searchTime(s *segment.Segment, start int64, from func(*segment.Handle) int64, match func(int64) bool) (TimeOffset, error) {
+// searchTime returns the first record of a segment at or after start whose timestamp is at least ms.
+func (t timeSearch) searchTime(s *segment.Segment, start, ms int64) (TimeOffset, error) {
 	h, err := s.Acquire()
 	if err != nil {
 		return noTimeOffset, err
@@ -220,9 +228,10 @@ func (t timeSearch) searchTime(s *segment.Segment, start int64, from func(*segme
 	records := batch.Records{Limit: t.decompressedMax}
 	defer records.Close()
 	found := noTimeOffset
-	err = batchWalk{log: t.log, checksums: true}.run(s, h.File, from(h), func(b batch.Batch) (more bool, err error) {
-		if b.LastOffset() >= start && match(b.MaxTimestamp()) {
-			found, err = searchBatch(&records, b, start, match)
+	from := s.Seek(h, max(s.SeekTime(h, ms-1), start))
+	err = batchWalk{log: t.log, checksums: true}.run(s, h.File, from, func(b batch.Batch) (more bool, err error) {
+		if b.LastOffset() >= start && b.MaxTimestamp() >= ms {
+			found, err = searchBatch(&records, b, start, ms)
 		}
 		return found.Offset < 0, err
 	})
@@ -237,11 +246,11 @@ func damaged(s *segment.Segment, err error) error {
 	return err
 }
 
-func searchBatch(records *batch.Records, b batch.Batch, start int64, match func(int64) bool) (TimeOffset, error) {
+func searchBatch(records *batch.Records, b batch.Batch, start, ms int64) (TimeOffset, error) {
 	records.Reset(b)
 	for records.Next() {
 		r := records.Record()
-		if r.Offset >= start && match(r.Timestamp) {
+		if r.Offset >= start && r.Timestamp >= ms {
 			return TimeOffset{Timestamp: r.Timestamp, Offset: r.Offset}, nil
 		}
 	}

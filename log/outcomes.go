@@ -30,7 +30,7 @@ func (l *Log) addAborted(f *Fetched, v *view, i int) (err error) {
 	s := v.segments[i]
 	known := s.Outcomes.Load()
 	if known == nil || known.Until < f.next {
-		if f.Aborted, err = aborted(f.Aborted[:0], v.segments[i:], f.from, f.next); err != nil || !l.isUnchecked(s, f.from) {
+		if f.Aborted, err = l.aborted(f.Aborted[:0], v, i, f.from, f.next); err != nil || !l.isUnchecked(s, f.from) {
 			return err
 		}
 		if agree, err := l.outcomesIndexed(f, v, i); agree || err != nil {
@@ -303,7 +303,7 @@ type outcomeWalk struct {
 // outcomes returns the outcomes of the transactions with records from the i-th segment up to the
 // offset upper. It scans those batches, and the following ones as far as the transactions need it.
 func (l *Log) outcomes(v *view, i int, upper int64, f Frontiers) (*segment.Outcomes, error) {
-	entries, err := aborted(nil, v.segments[i:], v.segments[i].Base, upper)
+	entries, err := l.aborted(nil, v, i, v.segments[i].Base, upper)
 	if err != nil {
 		return nil, err
 	}

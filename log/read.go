@@ -102,8 +102,9 @@ func (l *Log) Aborted(from, upper int64) (found []index.AbortedTxn, err error) {
 	f := l.Frontiers()
 	err = l.withView(func(v *view) error {
 		i := max(v.find(from), 0)
-		if from >= upper || !slices.ContainsFunc(v.segments[i:], func(s *segment.Segment) bool { return s.Base < upper && l.isUnchecked(s, from) }) {
-			found, err = aborted(nil, v.segments[i:], from, upper)
+		isUnchecked := func(s *segment.Segment) bool { return l.isUnchecked(s, from) }
+		if from >= upper || !slices.ContainsFunc(v.segments[i:v.find(upper-1)+1], isUnchecked) {
+			found, err = l.aborted(nil, v, i, from, upper)
 			return err
 		}
 		known, err := l.outcomes(v, i, upper, f)
@@ -209,14 +210,18 @@ func (l *Log) fillFrom(f *Fetched, v *view, bound int64, o ReadOptions) error {
 }
 
 // aborted appends the aborted transactions that overlap [from, upper) to dst. Their markers can
-// only be in these segments.
-func aborted(dst []index.AbortedTxn, segments []*segment.Segment, from, upper int64) ([]index.AbortedTxn, error) {
-	for _, s := range segments {
+// only be in the segments from the i-th on.
+func (l *Log) aborted(dst []index.AbortedTxn, v *view, i int, from, upper int64) ([]index.AbortedTxn, error) {
+	for ; i < len(v.segments); i = l.nextAborting(v, i) {
+		s := v.segments[i]
 		least, err := s.AbortedMin()
 		if err != nil {
 			return dst, err
 		}
 		if least >= upper {
+			if s.EndsAbortedBelow(upper) {
+				break
+			}
 			continue
 		}
 		h, err := s.Acquire()
@@ -238,7 +243,7 @@ func aborted(dst []index.AbortedTxn, segments []*segment.Segment, from, upper in
 // indexedAborted is Aborted without the comparison with the log, for a caller that makes it.
 func (l *Log) indexedAborted(from, upper int64) (found []index.AbortedTxn, err error) {
 	err = l.withView(func(v *view) error {
-		found, err = aborted(nil, v.segments[max(v.find(from), 0):], from, upper)
+		found, err = l.aborted(nil, v, max(v.find(from), 0), from, upper)
 		return err
 	})
 	return found, err

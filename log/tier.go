@@ -207,7 +207,7 @@ func (t *tiering) LocalOffsetForTime(ms, bound int64, decompressedMax int) (foun
 	l := t.log
 	search := timeSearch{log: l, decompressedMax: decompressedMax}
 	err = l.withView(func(v *view) error {
-		found, err = search.offsetForTime(v.segments, ms, l.front.LogStart(), bound)
+		found, err = search.offsetForTime(v, ms, l.front.LogStart(), bound)
 		return err
 	})
 	if search.exceeds(err) {
@@ -225,7 +225,7 @@ func (t *tiering) LocalMaxTimestamp(bound int64, decompressedMax int) (found Tim
 	l := t.log
 	search := timeSearch{log: l, decompressedMax: decompressedMax}
 	err = l.withView(func(v *view) error {
-		found, err = search.maxTimestamp(v.segments, l.front.LogStart())
+		found, err = search.maxTimestamp(v, l.front.LogStart())
 		return err
 	})
 	if search.exceeds(err) {
@@ -268,7 +268,7 @@ func (t *tiering) aborted(v *view, from, next int64, f Frontiers) ([]index.Abort
 	i := v.find(from)
 	s := v.segments[i]
 	if !t.log.isUnchecked(s, from) {
-		return aborted(nil, v.segments[i:], from, next)
+		return t.log.aborted(nil, v, i, from, next)
 	}
 	known, err := t.log.outcomes(v, i, next, f)
 	if err != nil {

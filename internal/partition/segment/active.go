@@ -275,6 +275,10 @@ func (s *Segment) Times() (Times, error) {
 	if a := s.active; a != nil {
 		return a.indexer.Times, nil
 	}
+	if last, ok := s.glanceAtTimes(); ok {
+		s.times = &Times{Max: last, First: -1}
+		return *s.times, nil
+	}
 	t, err := s.lastTime(true)
 	if _, wrong := errors.AsType[*index.FormatError](err); wrong || errors.Is(err, vfs.ErrFault) {
 		s.RebuildIndexes(err)
@@ -301,7 +305,8 @@ func (s *Segment) lastTime(check bool) (t Times, err error) {
 		t.Max = last
 	}
 	if check {
-		err := errors.Join(CheckTimes(h.File, s.Size(), h.Offsets, h.Times), checkLastTimes(h.File, s.Size(), h.Offsets, t.Max.Timestamp))
+		end, _ := h.Offsets.Last()
+		err := errors.Join(CheckTimes(h.File, s.Size(), h.Offsets, h.Times), checkLastTimes(h.File, s.Size(), end.Pos, t.Max.Timestamp))
 		if wrong, ok := errors.AsType[*index.FormatError](err); ok { // a log that cannot be read is no evidence against the index
 			return t, wrong
 		}

@@ -93,6 +93,15 @@ const txnIndexMax = 64 << 20
 // mapTxns returns the transaction index. If the index is undamaged but contradicts the
 // log, it also returns an *index.FormatError.
 func (s *Segment) mapTxns(h *Handle) (*index.Txn, error) {
+	txns, err := s.readTxns()
+	if err != nil {
+		return nil, err
+	}
+	return txns, s.checkMarker(h.File, h.Offsets.Lookup, txns)
+}
+
+// readTxns returns the transaction index, or an *index.FormatError if its file is damaged.
+func (s *Segment) readTxns() (*index.Txn, error) {
 	sum := s.txnSum.Load()
 	if !s.has(KindTxnIndex) {
 		if s.has(KindOffsetIndex) && (sum == 0 || sum == txnSumOf(nil)) {
@@ -129,29 +138,21 @@ func (s *Segment) mapTxns(h *Handle) (*index.Txn, error) {
 	if last, ok := txns.Last(); ok && last.Last-s.Base > math.MaxInt32 {
 		return nil, &index.FormatError{Reason: fmt.Sprintf("a marker at %d, in the segment from %d on", last.Last, s.Base)}
 	}
-	return txns, s.checkMarker(h, txns)
+	return txns, nil
 }
 
 // checkMarker verifies that the last entry of a transaction index refers to a marker of
 // its producer, unless compaction removed the marker.
-func (s *Segment) checkMarker(h *Handle, txns *index.Txn) error {
+func (s *Segment) checkMarker(log vfs.File, lookup func(int64) index.OffsetEntry, txns *index.Txn) error {
 	last, ok := txns.Last()
 	if !ok {
 		return nil
 	}
-	scan := NewScanner(h.File, h.Offsets.Lookup(last.Last).Pos, s.Size(), false)
-	defer scan.Close()
-	for scan.Next() {
-		b := scan.Batch()
-		if b.LastOffset() < last.Last {
-			continue
-		}
-		if b.BaseOffset() <= last.Last && (!b.IsControl() || b.ProducerID() != last.ProducerID) {
-			return &index.FormatError{Reason: fmt.Sprintf("no marker of producer %d at %d", last.ProducerID, last.Last)}
-		}
-		break
+	b, _ := findHeader(log, s.Size(), lookup(last.Last).Pos, last.Last) // Readers will get the error.
+	if b != nil && (!b.IsControl() || b.ProducerID() != last.ProducerID) {
+		return &index.FormatError{Reason: fmt.Sprintf("no marker of producer %d at %d", last.ProducerID, last.Last)}
 	}
-	return nil // ignore errors of the scan: readers will get them
+	return nil
 }
 
 // mapFile maps a file read-only and loads it into memory, so that page faults of readers
@@ -295,7 +296,7 @@ func (s *Segment) rebuildIndexes(txns bool) bool {
 	s.handle.Store(h)
 	if txns {
 		s.txnSum.Store(txnSumOf(h.Txns.AppendTo(nil, 0)))
-		s.abortedMin.Store(new(h.Txns.MinFirst()))
+		s.aborts.Store(abortsOf(h.Txns))
 	}
 	s.wrong.Store(true)
 	_ = old.Release()

@@ -3,7 +3,6 @@ package segment
 import (
 	"errors"
 	"fmt"
-	"math"
 	"os"
 	"path/filepath"
 	"sync"
@@ -75,7 +74,7 @@ type Segment struct {
 
 	windows windowList
 
-	abortedMin atomic.Pointer[int64] // of a sealed segment, set at first use
+	aborts atomic.Pointer[aborts] // of a sealed segment, set at first use
 
 	txnSum atomic.Uint64 // txnSumOf the transaction index, if this process has built it; otherwise 0
 
@@ -269,33 +268,6 @@ func (s *Segment) evict() bool {
 	}
 	return true
 }
-
-// AbortedMin returns the smallest first offset of the aborted transactions whose marker
-// is in this segment, or math.MaxInt64 if there are none. A sealed segment is opened for
-// this once, and only if it has a transaction index file.
-func (s *Segment) AbortedMin() (int64, error) {
-	if known := s.abortedMin.Load(); known != nil {
-		return *known, nil
-	}
-	sealed, none := !s.Unsealed(), !s.has(KindTxnIndex) && s.has(KindOffsetIndex)
-	if sealed && none {
-		s.abortedMin.Store(&noAborted)
-		return noAborted, nil
-	}
-	h, err := s.Acquire()
-	if err != nil {
-		return 0, err
-	}
-	least := h.Txns.MinFirst()
-	if err := h.Release(); err != nil || !sealed {
-		return least, err
-	}
-	kept := least
-	s.abortedMin.Store(&kept)
-	return least, nil
-}
-
-var noAborted int64 = math.MaxInt64
 
 // has reports whether the segment has a file of a kind, since it was listed or by a later
 // write.

@@ -28,13 +28,12 @@ func CheckTimes(r vfs.File, size int64, offsets *index.Offset, times *index.Time
 	return err
 }
 
-// checkLastTimes verifies that no batch from the last entry of the offset index on is newer than
+// checkLastTimes verifies that no batch from pos on, the last entry of the offset index, is newer than
 // the greatest timestamp of the time index. A time index that has lost its end would hide records
 // from lookups, and make retention delete them too early.
-func checkLastTimes(r vfs.File, size int64, offsets *index.Offset, greatest int64) error {
-	last, _ := offsets.Last()
+func checkLastTimes(r vfs.File, size, pos, greatest int64) error {
 	var head [batch.HeaderSize]byte
-	for pos := last.Pos; pos >= 0 && pos+batch.HeaderSize <= size; {
+	for pos >= 0 && pos+batch.HeaderSize <= size {
 		if _, err := r.ReadAt(head[:], pos); err != nil {
 			return err
 		}
@@ -54,28 +53,33 @@ func checkLastTimes(r vfs.File, size int64, offsets *index.Offset, greatest int6
 // its offset, which a scan from pos on finds. known is false if there is no such batch,
 // because compaction removed it or the offset is wrong.
 func checkTime(r vfs.File, size, pos int64, e index.TimeEntry) (known bool, err error) {
-	var head [batch.HeaderSize]byte
+	b, err := findHeader(r, size, pos, e.Offset)
+	if b != nil && b.MaxTimestamp() != e.Timestamp {
+		return false, &index.FormatError{Reason: fmt.Sprintf("the batch with offset %d is of %d, not %d as the time index says",
+			e.Offset, b.MaxTimestamp(), e.Timestamp)}
+	}
+	return b != nil, err
+}
+
+// findHeader returns the header of the batch with an offset, which a scan from pos on finds, or nil if there is none.
+func findHeader(r vfs.File, size, pos, offset int64) (batch.Batch, error) {
+	b := make(batch.Batch, batch.HeaderSize)
 	for pos >= 0 && pos+batch.HeaderSize <= size {
-		if _, err := r.ReadAt(head[:], pos); err != nil {
-			return false, err
+		if _, err := r.ReadAt(b, pos); err != nil {
+			return nil, err
 		}
-		n, err := batch.Frame(head[:])
-		b := batch.Batch(head[:])
+		n, err := batch.Frame(b)
 		switch {
 		case err != nil:
-			return false, &index.FormatError{Reason: fmt.Sprintf("no batch at byte %d, where the one with offset %d is looked for", pos, e.Offset)}
-		case b.LastOffset() < e.Offset:
-			pos += n
-			continue
-		case b.BaseOffset() > e.Offset:
-			return false, nil
-		case b.MaxTimestamp() != e.Timestamp:
-			return false, &index.FormatError{Reason: fmt.Sprintf("the batch with offset %d is of %d, not %d as the time index says",
-				e.Offset, b.MaxTimestamp(), e.Timestamp)}
+			return nil, &index.FormatError{Reason: fmt.Sprintf("no batch at byte %d, where the one with offset %d is looked for", pos, offset)}
+		case b.BaseOffset() > offset:
+			return nil, nil
+		case b.LastOffset() >= offset:
+			return b, nil
 		}
-		return true, nil
+		pos += n
 	}
-	return false, nil
+	return nil, nil
 }
 
 // rebuildFrom is Rebuild for a sealed segment. If its log is damaged, the rebuilt time index keeps the
