@@ -12,7 +12,7 @@ import (
 
 // Checkpoint moves the recovery point, so that recovery after a crash has less to check. It syncs the appended
 // batches, the indexes and the leader epochs. It also writes a producer snapshot if much was appended since the
-// last one. Appends continue meanwhile. A log from Open does this in the background.
+// last one, or if that was long ago. Appends continue meanwhile. A log from Open does this in the background.
 //
 // Checkpoint returns the points, which the log has stored in its directory. A program that keeps the points
 // itself must make them durable before they take effect.
@@ -83,7 +83,11 @@ func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 	if err := l.catchUp(ctx); err != nil {
 		return Points{}, err
 	}
-	l.takeSnapshotIfDue()
+	isOld := l.isLagOld()
+	if isOld { // If the files are not written now, the next attempt waits again.
+		l.lag.since.Store(l.coarse())
+	}
+	l.takeSnapshotIfDue(isOld)
 	appended := l.AppendedBytes()
 	// The recovery point must not lie above a segment that was rolled but not sealed,
 	// because recovery would trust its files. So the point lies in the first such segment,
@@ -265,8 +269,9 @@ func (l *Log) shortenBacklog(ctx context.Context) error {
 
 // heldSnapshot is the file of a snapshot that waits until the log is synced up to its offset.
 type heldSnapshot struct {
-	file   []byte // nil: there is none
-	offset int64
+	file     []byte // nil: there is none
+	offset   int64
+	appended int64 // AppendedBytes at that offset
 }
 
 // isReady reports whether a snapshot is held, and the log is synced up to its offset.
@@ -279,9 +284,9 @@ func (h *heldSnapshot) isReady(synced int64) bool {
 // indexLagMax, since recovery reads these anyway.
 const replayBytesMax = 1 << 20
 
-// isSnapshotDue reports whether the next checkpoint of l should write a snapshot. The caller must hold
-// appendMu.
-func (l *Log) isSnapshotDue() bool {
+// isSnapshotDue reports whether the next checkpoint of l should write a snapshot. isOld is the result
+// of isLagOld. The caller must hold appendMu.
+func (l *Log) isSnapshotDue(isOld bool) bool {
 	// A rolled segment brings its own snapshot. During a truncation the table is not that of the
 	// log end.
 	if l.heldSnapshot.file != nil || len(l.sealing) > 0 || l.appendMu.IsFrozen() {
@@ -297,18 +302,22 @@ func (l *Log) isSnapshotDue() bool {
 	if l.journal() != nil {
 		least = indexLagMax
 	}
-	least = max(min(least, l.config.Load().SegmentBytes/2), int64(l.table.SnapshotSize()))
-	return l.AppendedBytes()-l.snapshotBytes >= least
+	least = min(least, l.config.Load().SegmentBytes/2)
+	if isOld {
+		least = min(least, lagBytesMin)
+	}
+	return l.lagBytes() >= max(least, int64(l.table.SnapshotSize()))
 }
 
 // takeSnapshotIfDue encodes the producer state at the log end, for storeHeldSnapshot.
-func (l *Log) takeSnapshotIfDue() {
+func (l *Log) takeSnapshotIfDue(isOld bool) {
 	l.appendMu.Lock()
-	if !l.isSnapshotDue() {
+	if !l.isSnapshotDue(isOld) {
 		l.appendMu.Unlock()
 		return
 	}
-	l.heldSnapshot.offset, l.snapshotBytes = l.front.LogEnd(), l.AppendedBytes()
+	l.heldSnapshot.offset = l.front.LogEnd()
+	l.heldSnapshot.appended = l.AppendedBytes()
 	l.forgotten = 0
 	begun := l.table.BeginSnapshot()
 	l.snapshotting = true // a roll meanwhile begins no snapshot
@@ -323,12 +332,15 @@ func (l *Log) takeSnapshotIfDue() {
 func (l *Log) storeHeldSnapshot() error {
 	held := l.heldSnapshot
 	l.heldSnapshot = heldSnapshot{}
-	return l.storeOptionalSnapshot(held.file, held.offset)
+	return l.storeOptionalSnapshot(held)
 }
 
 // storeOptionalSnapshot writes a snapshot that only shortens recovery, unless space or descriptors are short.
-func (l *Log) storeOptionalSnapshot(file []byte, offset int64) error {
-	_, err := l.writeDerived(func() error { return l.storeSnapshot(file, offset) })
+func (l *Log) storeOptionalSnapshot(s heldSnapshot) error {
+	wrote, err := l.writeDerived(func() error { return l.storeSnapshot(s.file, s.offset) })
+	if wrote {
+		l.noteSnapshot(s.appended)
+	}
 	if vfs.IsShortage(err) {
 		return nil
 	}

@@ -287,7 +287,8 @@ func (p *loader) loadProducers() error {
 	if head > 0 && r.at < 0 {
 		p.events = append(p.events, Event{Kind: EventProducerStateLost, From: l.front.LogStart(), To: end})
 	}
-	l.table, l.snapshotBytes = r.table, -r.bytes
+	l.table = r.table
+	l.lag.begin(r.bytes, l.o.Now().UnixMilli())
 	// If the snapshot is newer than the indexes, a replay from an older one has the missing
 	// entries. It may not know transactions that began before the first segment: the first
 	// unfinished one counts as it is at the log end.

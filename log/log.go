@@ -34,6 +34,7 @@ type Log struct {
 	jobs       jobs
 	advance    advance
 	idle       idleTimes
+	lag        lag
 	alone      standalone // guarded by maintainMu
 
 	config atomic.Pointer[Config]
@@ -54,7 +55,6 @@ type Log struct {
 	indexed       map[int64]int64 // by base of the active segment: how many bytes of the log its index files cover
 	snapshots     snapshots.Files
 	heldSnapshot  heldSnapshot
-	snapshotBytes int64 // AppendedBytes at the newest snapshot, about; negative if that is from before the opening
 	unacked       unackedCuts
 	removal       removal
 	markOffered   int64   // high watermark of the last checkpoint, which the caller of the checkpoint records
@@ -182,6 +182,7 @@ func (l *Log) setConfig(c Config) {
 type sealing struct {
 	segment  *segment.Segment
 	end      int64 // base offset of the next segment
+	appended int64 // AppendedBytes at the roll
 	snapshot *producerstate.Snapshot
 }
 

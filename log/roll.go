@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/internal/appendlock"
@@ -83,7 +82,7 @@ func (l *Log) rollLocked(base, now, room int64) error {
 	if err != nil {
 		return l.fail("roll", err)
 	}
-	old := sealing{segment: last, end: base}
+	old := sealing{segment: last, end: base, appended: l.AppendedBytes()}
 	if !l.snapshotting && !slices.ContainsFunc(l.sealing, func(s sealing) bool { return s.snapshot != nil }) {
 		old.snapshot = l.table.BeginSnapshot()
 	}
@@ -232,7 +231,8 @@ func (l *Log) seal(s sealing) error {
 	if err == nil && s.snapshot != nil {
 		// Without space the log can do without this snapshot, as it does if segments are rolled
 		// quickly.
-		err = l.storeOptionalSnapshot(l.finishSnapshot(s.snapshot), s.end)
+		file := l.encodeSnapshot(s.snapshot)
+		err = l.storeOptionalSnapshot(heldSnapshot{file: file, offset: s.end, appended: s.appended})
 	}
 	if err != nil && l.life.latched() == nil {
 		err = l.fail("seal a segment of", err)
@@ -241,14 +241,6 @@ func (l *Log) seal(s sealing) error {
 		return l.reportError(err)
 	}
 	return nil
-}
-
-// finishSnapshot returns the file of a snapshot that is about to be stored. The caller must hold maintainMu, and
-// everything below the snapshot's offset must be on the disk.
-func (l *Log) finishSnapshot(s *producerstate.Snapshot) []byte {
-	file := l.encodeSnapshot(s)
-	l.snapshotBytes = l.AppendedBytes()
-	return file
 }
 
 // storeSnapshot writes a snapshot, and removes those that neither recovery (from the recovery
@@ -291,6 +283,7 @@ func (l *Log) snapshotNow() error {
 		return l.snapshotAt(limit.Next)
 	}
 	s := l.table.BeginSnapshot()
+	appended := l.AppendedBytes()
 	l.snapshotting = true // a roll meanwhile begins no snapshot
 	l.appendMu.Unlock()
 	err := l.flush()
@@ -298,7 +291,7 @@ func (l *Log) snapshotNow() error {
 		err = l.indexBelow(end)
 	}
 	if err == nil {
-		err = l.storeSnapshot(l.finishSnapshot(s), end)
+		err = l.storeSnapshot(l.encodeSnapshot(s), end)
 	}
 	l.appendMu.Lock()
 	s.Discard()
@@ -307,6 +300,7 @@ func (l *Log) snapshotNow() error {
 	if err != nil {
 		return fmt.Errorf("snapshot of producers at offset %d: %w", end, err)
 	}
+	l.noteSnapshot(appended)
 	return nil
 }
 
