@@ -109,7 +109,7 @@ func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 	}
 	// Until a truncation is durable, the journal reaches beyond the log end. Those records must be synced too,
 	// because a recovery would find a gap before the half of the journal that is not freed.
-	if limit <= l.recoveryPoint && l.unsyncedNames.Load() == 0 && !l.heldSnapshot.isReady(end) {
+	if limit <= l.recoveryPoint && l.unsyncedNames.Load() == 0 && !l.heldSnapshot.isReady(end) && !isOld {
 		l.metrics.checkpointedBytes.Store(appended)
 		return l.points(), nil
 	}
@@ -124,7 +124,7 @@ func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 			}
 		}
 	}
-	if err := l.checkpointFiles(last, l.heldSnapshot.isReady(end)); err != nil {
+	if err := l.checkpointFiles(last, l.heldSnapshot.isReady(end), isOld); err != nil {
 		return Points{}, err
 	}
 	l.recoveryPoint = max(l.recoveryPoint, end)
@@ -137,8 +137,9 @@ func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 
 // checkpointFiles writes what describes the synced batches: the indexes of the segment in which
 // the recovery point will lie, the leader epochs, and last the held snapshot if snapshot is set.
-func (l *Log) checkpointFiles(last *segment.Segment, snapshot bool) error {
-	wrote, err := l.checkpointIndexes(last, snapshot)
+// With snapshot or isOld, the indexes get all their entries.
+func (l *Log) checkpointFiles(last *segment.Segment, snapshot, isOld bool) error {
+	wrote, err := l.checkpointIndexes(last, snapshot || isOld)
 	if err != nil {
 		return l.unwritten("write the indexes of", err)
 	}

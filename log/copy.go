@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -203,12 +204,20 @@ func (c *Copy) segment(ctx context.Context, base, next int64, last bool) error {
 	defer h.Release()
 	sender{c}.Done(s)
 	size := s.Size()
-	offsets, times, txns := h.Offsets, h.Times, h.Txns
+	end := int64(math.MaxInt64)
 	if last {
 		if size, err = endBelow(s, h, next); err != nil {
 			return err
 		}
-		offsets, times, txns = offsets.Truncated(next), times.Truncated(next), txns.Truncated(next)
+		end = next
+	}
+	offsets, times, err := h.OffsetsBelow(end)
+	if err != nil {
+		return err
+	}
+	txns, err := h.TxnsBelow(end)
+	if err != nil {
+		return err
 	}
 	path := filepath.Join(c.to.Dir, segment.FileName(base, segment.KindLog))
 	c.made.Bytes += size

@@ -83,9 +83,17 @@ func (s sender) Files(emit func(name string, piece []byte) error) error {
 		name := func(k segment.Kind) string { return segment.FileName(in.Base, k) }
 		log := name(segment.KindLog)
 		indexes := func(h *segment.Handle) error {
-			err := errors.Join(emit(name(segment.KindOffsetIndex), h.Offsets.Truncated(end).AppendTo(nil, 0)),
-				emit(name(segment.KindTimeIndex), h.Times.Truncated(end).AppendTo(nil, 0)))
-			if txns := h.Txns.Truncated(end); err == nil && txns.Len() > 0 { // as in Kafka, an empty one has no file
+			offsets, times, err := h.OffsetsBelow(end)
+			if err != nil {
+				return err
+			}
+			txns, err := h.TxnsBelow(end)
+			if err != nil {
+				return err
+			}
+			err = errors.Join(emit(name(segment.KindOffsetIndex), offsets.AppendTo(nil, 0)),
+				emit(name(segment.KindTimeIndex), times.AppendTo(nil, 0)))
+			if err == nil && txns.Len() > 0 { // as in Kafka, an empty one has no file
 				err = emit(name(segment.KindTxnIndex), txns.AppendTo(nil, 0))
 			}
 			return errors.Join(err, emit(log, nil))

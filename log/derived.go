@@ -127,6 +127,12 @@ func (l *Log) repairIndexes() (wrote bool, err error) {
 				return false, err
 			}
 		}
+		if s.HasDamagedFiles() {
+			l.unsyncedNames.Add(1)
+			if wrote, err := l.writeAllIndexes(s); !wrote {
+				return false, err
+			}
+		}
 		if !s.LacksIndexes() {
 			continue
 		}
@@ -166,7 +172,7 @@ func (l *Log) writeEpochs() (wrote bool, err error) {
 }
 
 // Shed frees what a log can spare between Load and Recover, because the disk has no other space. That is the space
-// allocated in advance, the idle times, and the indexes of the last segment, which Load has read into memory.
+// allocated in advance, the idle times, and the indexes of the last segment, which move into memory.
 func (h held) Shed() error {
 	l := h.log
 	l.maintainMu.Lock()

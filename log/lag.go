@@ -22,6 +22,8 @@ const (
 	// lagCostMax limits the bytes of a lag times its age in ms. So 8 MiB are due after half a minute, 1 MiB after four
 	// minutes, and 64 KiB after an hour.
 	lagCostMax = 256 << 20 * 1000
+	// lagBytesInMemory is the least that a lag counts for if its index entries take much memory.
+	lagBytesInMemory = 4 << 20
 	// lagAgeLoaded is the age of a lag from an earlier run. Otherwise each short run would leave it to the next.
 	lagAgeLoaded = time.Hour
 )
@@ -48,6 +50,11 @@ func (l *Log) noteSnapshot(appended int64) {
 // isLagOld reports whether age makes the indexes and a snapshot due. For most logs it takes no lock.
 func (l *Log) isLagOld() bool {
 	size := l.lagBytes()
+	segments := l.view.Load().segments
+	takesMemory := len(segments) > 0 && segments[len(segments)-1].HoldsManyEntries()
+	if takesMemory {
+		size = max(size, lagBytesInMemory)
+	}
 	if size < lagBytesMin {
 		return false
 	}
@@ -58,7 +65,7 @@ func (l *Log) isLagOld() bool {
 	l.appendMu.Lock()
 	isWorthwhile := size >= int64(l.table.SnapshotSize())
 	l.appendMu.Unlock()
-	if !isWorthwhile {
+	if !isWorthwhile && !takesMemory {
 		return false
 	}
 	// A write that finds no space removes the index files, which would make recovery read more.

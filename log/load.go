@@ -45,6 +45,9 @@ type loader struct {
 	pace       pace
 	idle       bool // see checkIdle
 	timesEnded bool // the log is idle, and its time index has the entry that closing adds
+
+	// The index files have exactly the entries of the batches, without or with the one that closing adds.
+	isFiled, isFiledAndEnded bool
 }
 
 // opening is what a log remembers of the time when it was opened.
@@ -119,7 +122,8 @@ func loadFrom(o Options, source logscan.Source, pointsFile *logdir.PointsFile) (
 	l.maintainMu.unlocked, l.flushMu.flushDetached = l.afterMaintenance, l.flushDetached
 	l.sleepers.New, l.jobs = newSleeper, l.o.Workers.jobsOf(l)
 	l.env = &segment.Environment{FS: l.o.FS, Dir: l.o.Dir, Files: l.o.Files, IndexIntervalBytes: l.o.Config.IndexIntervalBytes,
-		SyncLog: l.syncIdle, Txns: l.rebuildTxns, Rebuilt: l.indexRebuilt, Buffered: l.o.Backing != nil, Topic: l.o.TopicID, Partition: l.o.Partition.Index}
+		SyncLog: l.syncIdle, Txns: l.rebuildTxns, UnsealedTxns: l.rebuildUnsealedTxns, Rebuilt: l.indexRebuilt,
+		Buffered: l.o.Backing != nil, Topic: l.o.TopicID, Partition: l.o.Partition.Index}
 	l.snapshots, l.removal.log = snapshots.In(l.env), l
 	p := &loader{log: l, given: o, source: source, pointsFile: pointsFile}
 	l.o.Pieces, l.o.References, l.o.entries = nil, nil, nil
@@ -202,6 +206,24 @@ func (p *loader) load() error {
 	l.opening = opening{start: start, end: end}
 	l.swaps.rewritten.Store(min(over.Gaps.Rewritten, end))
 	l.startFrontiers(end)
+	p.compareIndexes()
+	return p.dropEntries()
+}
+
+// dropEntries frees the index entries that the files have. That cannot wait for Recover, because a store loads all its
+// logs first. Afterwards only the segments have the indexes.
+func (p *loader) dropEntries() error {
+	segments := p.log.view.Load().segments[len(p.plan.Sealed):]
+	for i := range p.plan.Walked {
+		w := &p.plan.Walked[i]
+		if p.log.o.ReadOnly { // The writer may remove the file, and the segments from which it could be rebuilt.
+			w.InFiles[segment.KindTxnIndex] = 0
+		}
+		if err := segments[i].DropEntries(w.InFiles); err != nil {
+			return err
+		}
+		w.Indexer, w.Txns = nil, nil
+	}
 	return nil
 }
 

@@ -14,7 +14,6 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
-	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 )
 
@@ -228,7 +227,7 @@ func (c *markerSearch) skipOngoing(h *segment.Handle, pos, size int64) int64 {
 	}
 	// Double the step until it is too long, then halve it.
 	for step, grows := max(c.answered, 1), true; step > 0; {
-		to := h.Offsets.Lookup(last.NextOffset() + step).Pos
+		to := h.Lookup(last.NextOffset() + step).Pos
 		alone := to <= pos
 		if !alone && to+batch.HeaderSize <= size {
 			_, err := h.File.ReadAt(b, to)
@@ -437,13 +436,9 @@ func (l *Log) replaceTxns(s *segment.Segment) error {
 		s.RebuildTxns(errIndexContradicted)
 		return nil
 	}
-	txns, end, err := l.scanTxns(s.Base, func(t *producerstate.Table, _ []*segment.Segment, from, to int64, done func(producerstate.CompletedTxn) error) error {
-		return l.replay(t, from, to, done) // Unlike the files, this has the write buffer too.
-	})
+	txns, end, err := l.rebuildUnsealedTxns(s.Base)
 	if err == nil {
-		l.appendMu.Lock()
 		err = s.ReplaceTxns(txns, end)
-		l.appendMu.Unlock()
 	}
 	if err != nil {
 		l.reportMaintenance("rebuilding "+s.Path(segment.KindTxnIndex), err)

@@ -229,8 +229,8 @@ func (l *Log) aborted(dst []index.AbortedTxn, v *view, i int, from, upper int64)
 			return dst, err
 		}
 		var complete bool
-		dst, complete = h.Txns.Overlapping(dst, from, upper)
-		if err := h.Release(); err != nil {
+		dst, complete, err = h.Overlapping(dst, from, upper)
+		if err := errors.Join(err, h.Release()); err != nil {
 			return dst, err
 		}
 		if complete {

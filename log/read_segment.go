@@ -53,7 +53,10 @@ func (l *Log) readSegment(f *Fetched, v *view, i int, bound int64, o ReadOptions
 	if i+1 < len(v.segments) {
 		r.sequence.Until = v.segments[i+1].Base
 	}
-	r.entry = h.Offsets.Lookup(f.from)
+	r.entry, err = h.Find(f.from)
+	if err != nil {
+		return false, errors.Join(err, h.Release())
+	}
 	err = r.readFrom(r.entry.Pos)
 	if bad, ok := errors.AsType[*segment.TornError](err); ok && r.entry.Pos != 0 && r.batches == 0 {
 		// The index led to a position without a valid batch. That is no proof of damage in the
@@ -390,7 +393,7 @@ func (r *segmentReader) maySkip(pos, n int64) int64 {
 	if r.batches > 0 || r.entry.Offset == r.f.from || min(n, r.size-pos) <= 2*readSlack {
 		return 0
 	}
-	if next, ok := r.h.Offsets.AfterPos(pos); ok {
+	if next, ok := r.h.AfterPos(pos); ok {
 		return next.Pos - pos
 	}
 	return r.size - pos
@@ -402,7 +405,7 @@ func (r *segmentReader) visibleEnd(pos int64) int64 {
 	if r.bound >= r.f.LogEnd || min(int64(r.o.BytesMax), r.size-pos) <= readSlack {
 		return r.size
 	}
-	if next, ok := r.h.Offsets.AfterPos(r.h.Offsets.Lookup(r.bound - 1).Pos); ok {
+	if next, ok := r.h.AfterPos(r.h.Lookup(r.bound - 1).Pos); ok {
 		return next.Pos
 	}
 	return r.size

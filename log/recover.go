@@ -215,14 +215,11 @@ func (p *loader) reopenWalked() error {
 	defer l.appendMu.Unlock()
 	c := l.config.Load()
 	loaded, sealed := l.view.Load().segments, len(p.plan.Sealed)
-	segments, open := loaded[:sealed:sealed], segment.Continue
-	if p.pace == deferMetadata {
-		open = segment.ContinueLater
-	}
+	segments := loaded[:sealed:sealed]
 	for i := range p.plan.Walked {
 		w := &p.plan.Walked[i]
 		w.Files.Size = w.End.Pos
-		s, err := open(l.env, w.Files, w.Indexer, w.Txns, w.End.Pos, c.SegmentBytes, true)
+		s, err := loaded[sealed+i].ForAppends(w.Files, c.SegmentBytes, p.pace == deferMetadata)
 		if err != nil {
 			return err
 		}
@@ -233,7 +230,11 @@ func (p *loader) reopenWalked() error {
 		segments = append(segments, s)
 		if i == len(p.plan.Walked)-1 {
 			l.active = s
-		} else if err := p.sealWalked(s, p.plan.Walked[i+1].Files.Base); err != nil {
+			break
+		}
+		// Sealing may have to read the log, so the list must have no retired segment.
+		l.view.Store(&view{slices.Concat(segments, loaded[len(segments):])})
+		if err := p.sealWalked(s, p.plan.Walked[i+1].Files.Base); err != nil {
 			return err
 		}
 	}
@@ -398,9 +399,18 @@ func (l *Log) isUntouched() bool {
 
 // checkIdle sets p.idle and p.timesEnded. It is called before recovery changes a file.
 func (p *loader) checkIdle() {
+	if !p.source.Gaps.None() || len(p.plan.Cuts)+len(p.events) > 0 || len(p.pieces) > 0 && !p.wrote || p.plan.Listing.Pending() {
+		return
+	}
+	p.timesEnded = p.isFiledAndEnded
+	p.idle = p.isFiledAndEnded || p.isFiled
+}
+
+// compareIndexes sets p.isFiled and p.isFiledAndEnded for a log that ends at its recovery point after a crash. It is
+// called while memory has all index entries.
+func (p *loader) compareIndexes() {
 	l := p.log
-	if l.o.Clean || !p.source.Gaps.None() || len(p.plan.Walked) != 1 || len(p.plan.Cuts)+len(p.events) > 0 || len(p.pieces) > 0 && !p.wrote ||
-		p.plan.Listing.Pending() || l.opening.end != l.o.Points.RecoveryPoint {
+	if l.o.Clean || l.o.ReadOnly || len(p.plan.Walked) != 1 || l.opening.end != l.o.Points.RecoveryPoint {
 		return
 	}
 	w := &p.plan.Walked[0]
@@ -416,8 +426,8 @@ func (p *loader) checkIdle() {
 	times := w.Indexer.TimeIndex.AppendTo(nil, 0)
 	ended := index.LoadTime(w.Files.Base, bytes.Clone(times), w.End.Offset)
 	_, err := ended.MaybeAppend(w.Indexer.Times.Max)
-	p.timesEnded = err == nil && has(segment.KindTimeIndex, ended.AppendTo(nil, 0))
-	p.idle = p.timesEnded || has(segment.KindTimeIndex, times)
+	p.isFiledAndEnded = err == nil && has(segment.KindTimeIndex, ended.AppendTo(nil, 0))
+	p.isFiled = has(segment.KindTimeIndex, times)
 }
 
 // hasClosedIndexes reports whether the indexes of an idle log are complete and on the disk,

@@ -104,6 +104,14 @@ func (l *Log) rebuildTxns(base, size int64) (*index.Txn, error) {
 	return txns, err
 }
 
+// rebuildUnsealedTxns does the same for a segment that may have a write buffer, which its file lacks. It also returns
+// the offset up to which it has read the log.
+func (l *Log) rebuildUnsealedTxns(base int64) (*index.Txn, int64, error) {
+	return l.scanTxns(base, func(t *producerstate.Table, _ []*segment.Segment, from, to int64, done func(producerstate.CompletedTxn) error) error {
+		return l.replay(t, from, to, done)
+	})
+}
+
 // replayFunc applies the batches of [from, to), which some segments have, to a table.
 type replayFunc func(t *producerstate.Table, segments []*segment.Segment, from, to int64, done func(producerstate.CompletedTxn) error) error
 

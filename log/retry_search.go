@@ -113,8 +113,8 @@ func (l *Log) stepBefore(end int64) (from int64, err error) {
 		if err != nil {
 			return err
 		}
-		pos := h.Offsets.Lookup(end-1).Pos - searchStepBytes
-		from += int64(sort.Search(int(end-1-s.Base), func(n int) bool { return h.Offsets.Lookup(s.Base+int64(n)).Pos >= pos }))
+		pos := h.Lookup(end-1).Pos - searchStepBytes
+		from += int64(sort.Search(int(end-1-s.Base), func(n int) bool { return h.Lookup(s.Base+int64(n)).Pos >= pos }))
 		return h.Release()
 	})
 	err = l.readFailed(from, err)

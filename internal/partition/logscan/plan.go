@@ -61,6 +61,7 @@ type Walked struct {
 	Indexer *segment.Indexer
 	Txns    *index.Txn // the entries of the transaction index below TxnFrom
 	TxnFrom int64
+	InFiles [segment.KindSnapshot]int // how many of the first entries of each index come from its file
 
 	filed [segment.KindSnapshot]fileSum // of the index files as they were read
 }
@@ -224,6 +225,9 @@ func (p *planner) Segment(_ int, f segment.SegmentFiles, file vfs.File) (Place, 
 		w.TxnFrom = max(start.Offset, point)
 	}
 	w.Txns = x.txns.Truncated(w.TxnFrom)
+	w.InFiles[segment.KindOffsetIndex] = offsets.Len()
+	w.InFiles[segment.KindTimeIndex] = times.Len()
+	w.InFiles[segment.KindTxnIndex] = w.Txns.Len()
 	p.Walked, p.beyond = append(p.Walked, w), x.beyond
 	if p.options.Follower != nil && len(p.Walked) == 1 {
 		p.options.Follower.Begin(&p.Plan, file, start)
@@ -268,6 +272,7 @@ func (p *planner) SegmentEnd(end Place) (err error) {
 		// The index has a marker that the log does not have. Either the log lost its end, or
 		// the index is damaged and may lack others.
 		w.TxnFrom, w.Txns = w.Files.Base, index.NewTxn(w.Files.Base)
+		w.InFiles[segment.KindTxnIndex] = 0
 	}
 	if w.Indexer.Times.First, err = segment.FirstTimestamp(p.walk.file, end.Pos); err != nil {
 		return err

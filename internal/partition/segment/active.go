@@ -13,20 +13,21 @@ import (
 )
 
 // active is the state of a segment that is being written. The append lock of the log
-// guards it, except for the file, which the flusher syncs.
+// guards it, except for the file, which the flusher syncs. Segment.timesMu guards which
+// indexes it has, because checkpoints replace them.
 type active struct {
 	writable *writableFile // the file without its write buffer
 	file     vfs.File      // the write buffer, if the log has one, otherwise the .log file
 	indexer  *Indexer
 	txns     *index.Txn
-	written  [3]int // entries of each index that its file holds, -1: perhaps others; one checkpoint at a time
+	written  [KindSnapshot]int // entries of each index that its file holds, -1: perhaps others; one checkpoint at a time
 }
 
 // unwritten is the initial state of the index files of an opened segment, and fresh that
 // of a new one, which has none.
 var (
-	unwritten = [3]int{-1, -1, -1}
-	fresh     = [3]int{-1, -1, 0}
+	unwritten = [KindSnapshot]int{KindOffsetIndex: -1, KindTimeIndex: -1, KindTxnIndex: -1}
+	fresh     = [KindSnapshot]int{KindOffsetIndex: -1, KindTimeIndex: -1}
 )
 
 // ErrNoSpace: the device has no space for the next piece of a segment. Nothing was
@@ -143,6 +144,25 @@ func ContinueLater(env *Environment, f SegmentFiles, x *Indexer, txns *index.Txn
 	return s, nil
 }
 
+// ForAppends returns a segment for appends that takes over the indexes of one that only serves readers. With later
+// it leaves opening the file to its first use.
+func (s *Segment) ForAppends(f SegmentFiles, limit int64, later bool) (*Segment, error) {
+	h := s.handle.Load()
+	if h == nil {
+		return nil, ErrGone
+	}
+	open := Continue
+	if later {
+		open = ContinueLater
+	}
+	n, err := open(s.env, f, s.active.indexer, h.Txns, f.Size, limit, true)
+	if err != nil {
+		return nil, err
+	}
+	n.inherit(h.filedOffsets, h.filedTxns)
+	return n, nil
+}
+
 func (s *Segment) resume(w *writableFile, x *Indexer, txns *index.Txn, size, allocated, limit int64) {
 	s.size.Store(size)
 	s.resumed.Store(size)
@@ -166,8 +186,8 @@ func (s *Segment) activate(a *active, w *writableFile, allocated, limit int64) {
 	a.writable = w
 	s.active, s.growth.limit = a, limit
 	s.growth.begin(s.size.Load(), allocated)
-	h := &Handle{File: a.file, Offsets: a.indexer.Offsets, Times: a.indexer.TimeIndex, Txns: a.txns, writable: w}
-	h.refs.Store(1)
+	h := &Handle{Offsets: a.indexer.Offsets, Times: a.indexer.TimeIndex, Txns: a.txns}
+	h.borrow(&Handle{File: a.file, writable: w})
 	s.handle.Store(h)
 }
 
@@ -249,7 +269,11 @@ func (s *Segment) Index(e Entry) error {
 }
 
 // IndexAborted adds an aborted transaction whose marker is in this segment.
-func (s *Segment) IndexAborted(t index.AbortedTxn) error { return s.active.txns.Append(t) }
+func (s *Segment) IndexAborted(t index.AbortedTxn) error {
+	s.timesMu.Lock()
+	defer s.timesMu.Unlock()
+	return s.active.txns.Append(t)
+}
 
 // Publish makes n more written and indexed bytes visible to readers. Only the writer may call it.
 func (s *Segment) Publish(n int64) { s.size.Add(n) }
@@ -257,8 +281,14 @@ func (s *Segment) Publish(n int64) { s.size.Add(n) }
 // IndexesFull reports whether an index has as many entries as Kafka allows for a file of
 // indexBytes. The time index reserves one entry for its end.
 func (s *Segment) IndexesFull(indexBytes int) bool {
-	x := s.active.indexer
-	return (x.Offsets.Len()+1)*index.OffsetEntrySize > indexBytes || (x.TimeIndex.Len()+2)*index.TimeEntrySize > indexBytes
+	h := s.handle.Load()
+	if h == nil {
+		return false
+	}
+	dropped := &h.filedOffsets.entries().count
+	offsets := dropped[KindOffsetIndex] + h.Offsets.Len()
+	times := dropped[KindTimeIndex] + h.Times.Len()
+	return (offsets+1)*index.OffsetEntrySize > indexBytes || (times+2)*index.TimeEntrySize > indexBytes
 }
 
 // FirstTimestamp returns the maximum timestamp of the first batch, as in Times. Only the

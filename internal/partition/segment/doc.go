@@ -9,6 +9,9 @@
 // file without a copy. Package log assigns offsets, tracks durability and
 // producers, and decides when to roll, sync and seal.
 //
+// An unsealed segment has only its newest index entries in memory. The methods of a Handle
+// read the others from their files.
+//
 // One writer at a time appends to, seals and truncates a segment, under the append lock
 // of package log. Any number of readers can acquire it at the same time. They take a lock
 // only if a file must be opened.

@@ -13,6 +13,9 @@ import (
 type Files struct {
 	sealed ring // sealed segments, with their mappings
 	active ring // files of segments that are not sealed
+	filed  ring // loaded entries of their index files
+
+	sweptAt atomic.Int64 // ms: when CloseIdle last looked at the files
 
 	limits  WindowLimits // set by WithWindows
 	windows ring         // those that segments hold
@@ -22,7 +25,27 @@ type Files struct {
 // NewFiles returns a Files with limits for open sealed segments and for open files of
 // segments that are written. More are open only while they are in use.
 func NewFiles(sealed, active int) *Files {
-	return &Files{sealed: ring{limit: max(sealed, 1)}, active: ring{limit: max(active, 1)}}
+	return &Files{sealed: ring{limit: max(sealed, 1)}, active: ring{limit: max(active, 1)}, filed: ring{limit: filedMax}}
+}
+
+// filedMax limits the loaded index files of unsealed segments to an eighth of the mappings that Linux allows a process
+// by default.
+const filedMax = 4 << 10
+
+// idleMillis is how long a file must be unused before CloseIdle closes it.
+const idleMillis = 60_000
+
+// CloseIdle closes the sealed segments and the index files that are no longer read, which frees their memory. Call it
+// at least once a minute with the time in ms. A nil Files closes nothing.
+func (f *Files) CloseIdle(now int64) {
+	if f == nil {
+		return
+	}
+	last := f.sweptAt.Load()
+	if max(now-last, last-now) >= idleMillis && f.sweptAt.CompareAndSwap(last, now) {
+		f.sealed.evictUnused()
+		f.filed.evictUnused()
+	}
 }
 
 // Open returns the number of open sealed segments.
@@ -150,6 +173,19 @@ func (r *ring) addLocked(e evictable) {
 
 // shrink closes a quarter of the files.
 func (r *ring) shrink() { r.evict((r.len()+3)/4, nil) }
+
+// evictUnused closes the files that were not used since their last check.
+func (r *ring) evictUnused() {
+	for _, e := range r.oldest(r.len()) {
+		if e.recent() {
+			continue
+		}
+		r.forget(e)
+		if !e.evict() {
+			r.add(e)
+		}
+	}
+}
 
 // awaitEvictions waits until the files that other goroutines have chosen are closed.
 func (r *ring) awaitEvictions() {

@@ -36,28 +36,3 @@ func (s *Segment) RebuildTxns(cause error) {
 		s.report([]unusable{{s.Path(KindTxnIndex), cause}})
 	}
 }
-
-// ReplaceTxns gives an unsealed segment a transaction index that was rebuilt up to an offset, and adds the later
-// entries to it. The next flush writes a new file. Only the writer may call it, and no flush may be in progress.
-func (s *Segment) ReplaceTxns(rebuilt *index.Txn, until int64) error {
-	a := s.active
-	for i := range a.txns.Len() {
-		if t := a.txns.At(i); t.Last >= until {
-			if err := rebuilt.Append(t); err != nil {
-				return err
-			}
-		}
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	old := s.handle.Load()
-	if old == nil {
-		return ErrGone
-	}
-	h := &Handle{File: old.File, Offsets: old.Offsets, Times: old.Times, Txns: rebuilt, writable: old.writable, borrowed: old}
-	h.refs.Store(1)
-	s.handle.Store(h)
-	a.txns = rebuilt
-	a.written[KindTxnIndex-KindOffsetIndex] = -1
-	return nil
-}

@@ -70,10 +70,14 @@ func (s *Segment) Trim() error {
 // Call EndTimes and Trim first. Only one call at a time is allowed; readers are not
 // affected. After ErrNoSpace it can be called again.
 func (s *Segment) Seal() error {
+	if err := s.restoreEntries(); err != nil {
+		return err
+	}
 	x := s.active.indexer
 	if err := s.WriteIndexes(x.Offsets, x.TimeIndex, s.active.txns); err != nil {
 		return err
 	}
+	s.wrong.Store(false)
 	s.setIndexPaths(s.active.txns)
 	return s.endActive()
 }
@@ -110,52 +114,73 @@ func (s *Segment) CreateIndexes() error {
 // because recovery ignores entries above the recovery point. A file from before the
 // segment was opened is replaced, and never truncated or overwritten, because a reader in
 // this or another process may have mapped it. After ErrNoSpace another call writes the
-// rest. Only one call at a time is allowed. Checkpoints call it during appends.
+// rest. Only one call at a time is allowed. Checkpoints call it during appends. Old
+// entries leave memory once they are written.
 func (s *Segment) FlushIndexes() error {
 	a := s.active
-	s.timesMu.Lock() // the time index must have all entries that those of the offset index call for
-	times, offsets := a.indexer.TimeIndex.Len(), a.indexer.Offsets.Len()
-	s.timesMu.Unlock()
-	for _, x := range []struct {
-		kind  Kind
-		n     int
-		bytes func(dst []byte, from int) []byte
-		size  int
-	}{ // in the order that replaceIndex requires
-		{KindTxnIndex, a.txns.Len(), a.txns.AppendTo, index.TxnEntrySize},
-		{KindTimeIndex, times, a.indexer.TimeIndex.AppendTo, index.TimeEntrySize},
-		{KindOffsetIndex, offsets, a.indexer.Offsets.AppendTo, index.OffsetEntrySize},
-	} {
-		if err := s.flushIndex(x.kind, x.n, x.bytes, x.size); err != nil {
+	if s.wrong.Swap(false) {
+		a.written = unwritten
+	}
+	if a.written[KindOffsetIndex] < 0 || a.written[KindTimeIndex] < 0 {
+		if err := s.restoreOffsets(); err != nil {
 			return err
 		}
 	}
-	return nil
+	s.timesMu.Lock() // the time index must have all entries that those of the offset index call for
+	times, offsets := a.indexer.TimeIndex.Len(), a.indexer.Offsets.Len()
+	s.timesMu.Unlock()
+	// This is the order that replaceIndex requires.
+	if _, err := s.FlushTxnIndex(); err != nil {
+		return err
+	}
+	h := s.handle.Load()
+	if h == nil {
+		return ErrGone
+	}
+	if err := s.flushIndex(KindTimeIndex, h.filedOffsets, times, h.Times.AppendTo); err != nil {
+		return err
+	}
+	if err := s.flushIndex(KindOffsetIndex, h.filedOffsets, offsets, h.Offsets.AppendTo); err != nil {
+		return err
+	}
+	return s.dropOffsets(h, a.written)
 }
 
 // FlushTxnIndex does the same as FlushIndexes for the index of aborted transactions only,
 // and reports whether there was anything to write.
 func (s *Segment) FlushTxnIndex() (bool, error) {
-	x := s.active.txns
-	if x.Len() == s.active.written[KindTxnIndex-KindOffsetIndex] {
-		return false, nil
+	a := s.active
+	if a.written[KindTxnIndex] < 0 {
+		if err := s.restoreTxns(); err != nil {
+			return false, err
+		}
 	}
-	return true, s.flushIndex(KindTxnIndex, x.Len(), x.AppendTo, index.TxnEntrySize)
+	h := s.handle.Load()
+	if h == nil {
+		return false, ErrGone
+	}
+	before := a.written[KindTxnIndex]
+	if err := s.flushIndex(KindTxnIndex, h.filedTxns, h.Txns.Len(), h.Txns.AppendTo); err != nil {
+		return true, err
+	}
+	return a.written[KindTxnIndex] != before, s.dropTxns(h, a.written[KindTxnIndex])
 }
 
-func (s *Segment) flushIndex(k Kind, n int, appendTo func(dst []byte, from int) []byte, entrySize int) error {
-	a, i := s.active, k-KindOffsetIndex
-	if n == a.written[i] {
+// flushIndex writes what a file lacks of the first inMemory entries that follow the filed ones.
+func (s *Segment) flushIndex(k Kind, f *filed, inMemory int, appendTo func(dst []byte, from int) []byte) error {
+	a, dropped, entrySize := s.active, f.entries().count[k], entrySizes[k]
+	n := dropped + inMemory
+	if n == a.written[k] {
 		return nil
 	}
-	from := max(a.written[i], 0)
+	from := max(a.written[k], 0)
 	// The index can grow meanwhile, so take only the first n entries.
-	entries := appendTo(nil, from)[:(n-from)*entrySize]
+	entries := appendTo(nil, from-dropped)[:(n-from)*entrySize]
 	var err error
 	switch {
-	case a.written[i] > 0:
+	case a.written[k] > 0:
 		if err = s.growIndex(k, entries, int64(from*entrySize)); errors.Is(err, errIndexUnsynced) {
-			a.written[i] = -1 // the next call writes a new file
+			a.written[k] = -1 // the next call writes a new file
 		}
 	case k == KindTxnIndex && n == 0: // an empty file is not created, but an outdated one is emptied
 		if _, err = s.env.FS.Stat(s.Path(k)); err == nil {
@@ -167,7 +192,7 @@ func (s *Segment) flushIndex(k Kind, n int, appendTo func(dst []byte, from int) 
 		err = s.replaceIndex(k, entries)
 	}
 	if err == nil {
-		a.written[i] = n
+		a.written[k] = n
 	}
 	return vfs.NoSpace(err)
 }
@@ -236,15 +261,26 @@ func (s *Segment) Truncated(offset, size, limit int64, interval int) (*Segment, 
 		return nil, err
 	}
 	defer h.Release()
-	offsets, times, err := h.truncated(offset)
+	// The filed entries stay in their files, unless the cut reaches them.
+	filedOffsets, filedTxns, offsetsBelow := h.filedOffsets, h.filedTxns, h.truncated
+	if filedOffsets != nil && offset <= filedOffsets.next.Offset {
+		filedOffsets, offsetsBelow = nil, h.OffsetsBelow
+	}
+	offsets, times, err := offsetsBelow(offset)
 	if errors.Is(err, vfs.ErrFault) {
 		offsets, times, err = Rebuild(h.File, s.Base, size, interval)
 	}
 	if err != nil {
 		return nil, err
 	}
-	x := NewIndexer(s.Base, offsets, times, int64(interval))
 	txns := h.Txns.Truncated(offset)
+	if filedTxns != nil && offset <= filedTxns.lastMarker {
+		filedTxns = nil
+		if txns, err = h.TxnsBelow(offset); err != nil {
+			return nil, err
+		}
+	}
+	x := NewIndexer(s.Base, offsets, times, int64(interval))
 	from := int64(0)
 	if last, ok := x.Offsets.Last(); ok && s.Unsealed() { // Its Indexer has entered the greatest timestamp up to there.
 		from = last.Pos
@@ -258,6 +294,7 @@ func (s *Segment) Truncated(offset, size, limit int64, interval int) (*Segment, 
 	if err != nil {
 		return nil, err
 	}
+	n.inherit(filedOffsets, filedTxns)
 	if s.Outcomes.Load() != nil {
 		n.Outcomes.Store(&Outcomes{Until: -1})
 	}
@@ -268,12 +305,6 @@ func (s *Segment) Truncated(offset, size, limit int64, interval int) (*Segment, 
 	}
 	n.growth.begin(size, size)
 	return n, nil
-}
-
-// truncated returns the indexes with the entries below offset.
-func (h *Handle) truncated(offset int64) (offsets *index.Offset, times *index.Time, err error) {
-	defer vfs.CatchFault(vfs.ExpectFault(), &err)
-	return h.Offsets.Truncated(offset), h.Times.Truncated(offset), nil
 }
 
 // recount determines the greatest timestamp from the batches after a position, up to which

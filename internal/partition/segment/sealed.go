@@ -222,7 +222,7 @@ func (s *Segment) CheckHead(r io.ReaderAt, head []byte, size int64, e index.Offs
 // Seek returns a position from which a scan finds the batch with offset: the position
 // from the index if there is a matching batch, otherwise the start of the segment.
 func (s *Segment) Seek(h *Handle, offset int64) int64 {
-	e := h.Offsets.Lookup(offset)
+	e := h.Lookup(offset)
 	if e.Pos == 0 {
 		return 0
 	}
@@ -240,7 +240,7 @@ func (s *Segment) Seek(h *Handle, offset int64) int64 {
 // the offset from the time index if the batch there has the timestamp of the entry,
 // otherwise the base offset.
 func (s *Segment) SeekTime(h *Handle, ms int64) int64 {
-	e := h.Times.Lookup(ms)
+	e := h.lookupTime(ms)
 	if e.Offset < 0 {
 		s.RebuildIndexes(vfs.ErrFault)
 		return s.Base
@@ -261,7 +261,11 @@ func (s *Segment) SeekTime(h *Handle, ms int64) int64 {
 // RebuildIndexes rebuilds the offset and time index of a sealed segment from the log, after a
 // reader has found a wrong entry. It does not change existing handles. If the indexes
 // cannot be rebuilt now, the old ones stay in use until the next wrong entry is found.
+// An unsealed segment rebuilds its filed entries at their next use, if their files have changed.
 func (s *Segment) RebuildIndexes(cause error) {
+	if h := s.handle.Load(); h != nil && h.filedOffsets != nil {
+		h.filedOffsets.evict()
+	}
 	if s.rebuildIndexes(false) {
 		s.report([]unusable{{s.Path(KindOffsetIndex), cause}})
 	}

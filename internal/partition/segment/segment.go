@@ -39,6 +39,9 @@ type Environment struct {
 	// its file cannot be used. The segment alone is not sufficient, because a transaction
 	// can begin in an earlier one.
 	Txns func(base, size int64) (*index.Txn, error)
+	// UnsealedTxns does the same for a segment whose file may lack batches. It also returns the offset
+	// up to which it has read the log.
+	UnsealedTxns func(base int64) (*index.Txn, int64, error)
 	// Listed is set if another process may replace segments. It has those that belong to the log.
 	Listed *Listing
 	// Rebuilt is called for every index that could not be used and was rebuilt.
@@ -58,7 +61,7 @@ type Segment struct {
 	ahead   atomic.Int64 // position that the last SyncAhead has reached
 	handle  atomic.Pointer[Handle]
 	used    atomic.Bool // used since the last check of Files
-	wrong   atomic.Bool // an index file of the sealed segment was found unusable
+	wrong   atomic.Bool // an index file was found unusable
 	leftOut atomic.Bool // it was sealed without index files, so their absence is no damage
 
 	mu      sync.Mutex // guards opening and closing the handle
@@ -84,7 +87,7 @@ type Segment struct {
 	// Contradicted is set by the log while the transaction index waits for ReplaceTxns.
 	Contradicted atomic.Bool
 
-	timesMu sync.Mutex // leaf
+	timesMu sync.Mutex // guards times, and additions to the indexes; taken before mu
 	times   *Times     // immutable once set for a sealed segment
 }
 
@@ -99,7 +102,8 @@ type Times struct {
 func IsCredible(timestamp, now int64) bool { return timestamp >= 0 && timestamp <= now }
 
 // Handle is an acquired segment with its file and indexes. They stay usable until
-// Release.
+// Release. The indexes of an unsealed segment may lack their oldest entries, which the
+// methods of the handle include.
 type Handle struct {
 	File    vfs.File
 	Offsets *index.Offset
@@ -109,7 +113,16 @@ type Handle struct {
 	refs     atomic.Int32 // 0: closed
 	mappings []vfs.Mapping
 	writable *writableFile // the file behind File, for an unsealed segment
-	borrowed *Handle       // the earlier handle that owns the file, or nil; see ReplaceTxns
+	owner    *Handle       // has that file, which all handles of an unsealed segment share
+
+	filedOffsets, filedTxns *filed
+}
+
+// borrow makes a new handle use the file of an owner, and gives it its first reference.
+func (h *Handle) borrow(owner *Handle) {
+	owner.refs.Add(1)
+	h.File, h.writable, h.owner = owner.File, owner.writable, owner
+	h.refs.Store(1)
 }
 
 // logFile returns the file without the write buffer in front of it.
@@ -144,22 +157,29 @@ func (h *Handle) Release() error {
 // end releases the segment's own reference. Readers that still use the handle keep its
 // file open, since another file may get its name from now on.
 func (h *Handle) end() error {
-	if h.refs.Add(-1) == 0 {
-		return h.close()
+	if h.owner == nil {
+		return h.Release()
 	}
-	if h.writable != nil {
+	h.filedOffsets.end()
+	h.filedTxns.end()
+	h.owner.refs.Add(1)
+	_ = h.Release() // It closes nothing, because of that reference.
+	if h.owner.refs.Load() > 1 {
 		h.writable.keep()
 	}
-	return nil
+	return h.owner.Release()
 }
 
 func (h *Handle) close() error {
-	if h.borrowed != nil {
-		return h.borrowed.end()
+	if h.owner != nil {
+		return h.owner.Release()
 	}
 	var err error
 	for _, m := range h.mappings {
 		err = errors.Join(err, m.Close())
+	}
+	if h.File == nil {
+		return err
 	}
 	return errors.Join(err, h.File.Close())
 }

@@ -47,7 +47,7 @@ func (s *Segment) AbortedMin() (int64, error) {
 		if err != nil {
 			return 0, err
 		}
-		least := h.Txns.MinFirst()
+		least := min(h.Txns.MinFirst(), h.filedTxns.entries().abortedMin)
 		return least, h.Release()
 	}
 	found, err := s.readAborts()

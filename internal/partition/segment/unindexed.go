@@ -11,9 +11,12 @@ import (
 // Recovery trusts the index files below the recovery point, and rebuilds those that are missing. On a full disk, a
 // segment therefore removes the files that it cannot bring up to date, which takes no space.
 
-// RemoveIndexes durably removes the index files of an unsealed segment. Its indexes stay in memory, and FlushIndexes
+// RemoveIndexes durably removes the index files of an unsealed segment. Memory has all their entries then, and FlushIndexes
 // writes them again. Only one of these calls at a time is allowed.
 func (s *Segment) RemoveIndexes() error {
+	if err := s.restoreEntries(); err != nil {
+		return err
+	}
 	s.active.written = unwritten
 	// An offset index without an index of aborted transactions means that none was aborted, so it goes first.
 	for _, kinds := range [][]Kind{{KindOffsetIndex}, {KindTimeIndex, KindTxnIndex}} {
@@ -41,14 +44,25 @@ func (s *Segment) removeFiles(kinds []Kind) error {
 // IsTxnIndexFiled reports whether the file of an unsealed segment lists exactly its aborted transactions. A missing
 // file lists none.
 func (s *Segment) IsTxnIndexFiled() bool {
-	a := s.active
-	if a.txns.Len() == a.written[KindTxnIndex-KindOffsetIndex] {
+	h := s.handle.Load()
+	if h == nil {
+		return false
+	}
+	dropped := h.filedTxns.entries()
+	if dropped.count[KindTxnIndex]+h.Txns.Len() == s.active.written[KindTxnIndex] {
 		return true
 	}
-	entries := a.txns.AppendTo(nil, 0)
-	filed, err := vfs.ReadFile(s.env.FS, s.Path(KindTxnIndex), txnIndexMax)
-	return (err == nil || errors.Is(err, fs.ErrNotExist)) && bytes.Equal(filed, entries)
+	content, err := vfs.ReadFile(s.env.FS, s.Path(KindTxnIndex), txnIndexMax)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return false
+	}
+	_, rest, ok := dropped.cut(KindTxnIndex, content)
+	return ok && bytes.Equal(rest, h.Txns.AppendTo(nil, 0))
 }
+
+// HasDamagedFiles reports whether a reader has found an index file of an unsealed segment damaged. FlushIndexes
+// replaces it.
+func (s *Segment) HasDamagedFiles() bool { return s.wrong.Load() && s.Unsealed() }
 
 // SealWithoutIndexes is Seal for a full disk. The segment has no index files afterwards. Its next reader rebuilds the
 // indexes in memory, and RepairIndexes writes them.

@@ -11,6 +11,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/tier"
@@ -118,6 +119,17 @@ func (b *builder) segment(src source, in *segment.Segment, k *knownSegment) erro
 		return err
 	}
 	defer h.Release()
+	txns, err := h.TxnsBelow(k.next) // The log may remove the index files after Done.
+	if err != nil {
+		return err
+	}
+	var offsets *index.Offset
+	var times *index.Time
+	if k.closed {
+		if offsets, times, err = h.OffsetsBelow(k.next); err != nil {
+			return err
+		}
+	}
 	src.Files.Done(in)
 	r := segmentReader{builder: b, src: src, in: in, handle: h, size: in.Size(), knownSegment: k}
 	if known {
@@ -130,10 +142,10 @@ func (b *builder) segment(src source, in *segment.Segment, k *knownSegment) erro
 		return err
 	}
 	if k.closed {
-		k.Offsets = b.file(h.Offsets.Truncated(k.next).AppendTo(nil, 0))
-		k.Times = b.file(h.Times.Truncated(k.next).AppendTo(nil, 0))
+		k.Offsets = b.file(offsets.AppendTo(nil, 0))
+		k.Times = b.file(times.AppendTo(nil, 0))
 	}
-	k.Txns = b.file(h.Txns.Truncated(k.next).AppendTo(nil, 0))
+	k.Txns = b.file(txns.AppendTo(nil, 0))
 	return nil
 }
 

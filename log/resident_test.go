@@ -1,0 +1,280 @@
+package log
+
+import (
+	"bytes"
+	"os"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
+)
+
+// denseBed has a log in which each batch has index entries. Each round appends three: a record whose timestamp is
+// denseEpoch plus its offset, a transactional record, and the marker that aborts it.
+type denseBed struct {
+	*bed
+	t *testing.T
+}
+
+const denseEpoch, denseRounds = 1_800_000_000_000, 1200
+
+func newDenseBed(t *testing.T) denseBed {
+	b := denseBed{newDirectBed(t, Config{Durability: DurabilityOS, IndexIntervalBytes: 1}), t}
+	b.o.Files = segment.NewFiles(100, 100)
+	b.reopen()
+	b.appendRounds(denseRounds)
+	return b
+}
+
+func (b denseBed) appendRounds(n int) {
+	for range n {
+		end := b.l.Frontiers().LogEnd
+		b.append(timed(1, denseEpoch+end))
+		b.append(transactional(batch.Producer{ID: 1}, int32(end/3), 1))
+		b.mark(batch.Producer{ID: 1}, false)
+	}
+}
+
+// checkRound looks up the round at an offset in all three indexes.
+func (b denseBed) checkRound(offset int64) {
+	b.t.Helper()
+	if found, err := b.l.OffsetForTime(denseEpoch+offset, ReadUncommitted); err != nil || found.Offset != offset {
+		b.t.Errorf("the search for the time of offset %d finds %+v, %v", offset, found, err)
+	}
+	f, err := b.l.Read(offset+1, ReadOptions{Isolation: ReadCommitted, BytesMax: -1})
+	if err != nil {
+		b.t.Errorf("read offset %d: %v", offset+1, err)
+		return
+	}
+	defer f.Close()
+	want := []index.AbortedTxn{{ProducerID: 1, First: offset + 1, Last: offset + 2, LastStable: offset + 3}}
+	if f.NextOffset() != offset+2 || !slices.Equal(f.Aborted, want) {
+		b.t.Errorf("the read of offset %d ends at %d, with %+v", offset+1, f.NextOffset(), f.Aborted)
+	}
+}
+
+func (b denseBed) checkRounds() {
+	b.t.Helper()
+	end := b.l.Frontiers().LogEnd
+	for offset := int64(0); offset < end; offset += 3 * 7 {
+		b.checkRound(offset)
+	}
+	if all, err := b.l.Aborted(0, end); err != nil || int64(len(all)) != end/3 {
+		b.t.Errorf("%d transactions of %d are aborted, %v", len(all), end/3, err)
+	}
+}
+
+// wantFewEntries checks that the memory of the last segment's indexes is within its bound.
+func (b denseBed) wantFewEntries(l *Log, when string) {
+	b.t.Helper()
+	segments := l.view.Load().segments
+	h, err := segments[len(segments)-1].Acquire()
+	succeed(b.t, err)
+	defer h.Release()
+	size := h.Offsets.Len()*index.OffsetEntrySize + h.Times.Len()*index.TimeEntrySize + h.Txns.Len()*index.TxnEntrySize
+	if size > 28<<10 {
+		b.t.Errorf("%s, memory has %d bytes of index entries", when, size)
+	}
+}
+
+// wantWholeFiles closes the log, and checks that the files of its first segment have an entry for each batch.
+func (b denseBed) wantWholeFiles() {
+	b.t.Helper()
+	end := int(b.l.Frontiers().LogEnd)
+	b.reopen()
+	for extension, want := range map[string]int{
+		".index": (end - 5) * index.OffsetEntrySize, ".timeindex": (end/3 - 1) * index.TimeEntrySize, ".txnindex": end / 3 * index.TxnEntrySize,
+	} {
+		if content, err := vfs.ReadFile(b.fs, b.pathOf(0, extension), 1<<20); err != nil || len(content) < want {
+			b.t.Errorf("%s has %d bytes, %v, want at least %d", extension, len(content), err, want)
+		}
+	}
+	if report, err := Verify(b.t.Context(), Options{FS: b.fs.(*vfs.Mem).KillClone(), Dir: "d"}, VerifyOptions{}); err != nil || report.Damage > 0 {
+		b.t.Errorf("Verify returns %+v, %v", report.Findings, err)
+	}
+}
+
+func TestIndexes_WrittenEntriesLeaveMemory(t *testing.T) {
+	for name, step := range map[string]func(denseBed){
+		"nothing": func(denseBed) {},
+		"restart": func(b denseBed) { b.reopen() },
+		"kill":    func(b denseBed) { b.crash(b.checkpoint()); b.open() },
+		"cut in memory": func(b denseBed) {
+			b.o.Replicated = true
+			b.reopen()
+			b.appendRounds(10)
+			succeed(b.t, b.l.Truncate(b.t.Context(), 3*denseRounds))
+			b.o.Replicated = false
+			b.reopen()
+		},
+		"cut in the files": func(b denseBed) {
+			b.o.Replicated = true
+			b.reopen()
+			b.appendRounds(400)
+			b.checkpoint()
+			succeed(b.t, b.l.Truncate(b.t.Context(), 3*denseRounds))
+			b.o.Replicated = false
+			b.reopen()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newDenseBed(t)
+			b.checkpoint()
+			step(b)
+			b.wantFewEntries(b.l, "at first")
+			b.checkRounds()
+			b.appendRounds(400)
+			b.checkpoint()
+			b.wantFewEntries(b.l, "after more appends")
+			b.checkRounds()
+			if name == "nothing" {
+				succeed(t, b.l.Roll())
+			}
+			b.wantWholeFiles()
+			if n := b.l.Metrics().IndexFallbacks; n > 0 || slices.ContainsFunc(b.events, func(e Event) bool { return e.Kind == EventIndexRebuilt }) {
+				t.Errorf("an index was rebuilt: %v", b.events)
+			}
+		})
+	}
+}
+
+// A store loads all its logs before it recovers the first.
+func TestLoad_DropsWrittenEntries(t *testing.T) {
+	b := newDenseBed(t)
+	b.crash(b.checkpoint())
+	l, err := Load(b.o)
+	succeed(t, err)
+	b.wantFewEntries(l, "after Load")
+	succeed(t, l.Abandon())
+}
+
+// With a journal, only age writes the entries of a small lag.
+func TestCheckpoint_AgeFreesIndexEntries(t *testing.T) {
+	b := denseBed{newDirectBed(t, Config{IndexIntervalBytes: 1}), t}
+	b.back()
+	b.appendRounds(400)
+	b.checkpoint()
+	if !b.l.active.HoldsManyEntries() || b.l.isLagOld() {
+		t.Fatal("young entries are written or due")
+	}
+	b.l.lag.since.Add(-2 * time.Minute.Milliseconds())
+	b.checkpoint()
+	if b.l.active.HoldsManyEntries() || b.l.isLagOld() {
+		t.Error("old entries are still in memory or due")
+	}
+}
+
+func TestIndexes_FilesAreReadOnDemand(t *testing.T) {
+	b := newDenseBed(t)
+	counted := b.countFiles()
+	b.checkRound(3 * (denseRounds - 100))
+	if n := counted.Count(faultfs.Open, faultfs.Map); n > 0 {
+		t.Errorf("a reader near the end has opened or mapped %d files", n)
+	}
+	b.checkRound(30)
+	loads := counted.Count(faultfs.Open)
+	b.checkRounds()
+	if opens, closes := counted.Count(faultfs.Open), counted.Count(faultfs.Close); opens != loads || closes != opens {
+		t.Errorf("the first reader has opened %d files, and all have opened %d and closed %d", loads, opens, closes)
+	}
+	succeed(t, b.l.Roll())
+	b.checkpoint()
+	b.checkRound(30)
+	for minute, want := range []int{1, 0} {
+		b.o.Files.CloseIdle(int64(minute+1) * time.Minute.Milliseconds())
+		if n := b.o.Files.Open(); n != want {
+			t.Errorf("after %d minutes, %d sealed segments are open", minute+1, n)
+		}
+	}
+	b.checkRound(30)
+}
+
+func TestIndexes_FileDamagedUnderOpenLog(t *testing.T) {
+	for _, extension := range []string{".index", ".timeindex", ".txnindex"} {
+		for _, isLoaded := range []bool{false, true} {
+			b := newDenseBed(t)
+			b.checkpoint()
+			if isLoaded {
+				b.checkRound(30)
+			}
+			f, err := b.fs.OpenFile(b.pathOf(0, extension), os.O_RDWR, 0)
+			succeed(t, err)
+			_, err = f.WriteAt(bytes.Repeat([]byte{0, 0, 0, 1}, 200), 340)
+			succeed(t, err)
+			succeed(t, f.Close())
+			b.checkRounds()
+			for minute := range int64(3) {
+				b.o.Files.CloseIdle(minute * time.Minute.Milliseconds())
+			}
+			b.checkRounds()
+			b.checkpoint()
+			if !slices.ContainsFunc(b.events, func(e Event) bool { return e.Kind == EventIndexRebuilt }) {
+				t.Errorf("%s: no event reports the damage", extension)
+			}
+			b.wantFewEntries(b.l, "after the repair")
+			b.wantWholeFiles()
+		}
+	}
+}
+
+// A full disk removes the index files that it cannot bring up to date.
+func TestIndexes_FullDiskKeepsDroppedEntries(t *testing.T) {
+	b := newDenseBed(t)
+	mem := b.fs.(*vfs.Mem)
+	b.checkpoint()
+	b.appendRounds(400)
+	succeed(t, b.l.Sync(t.Context()))
+	b.l.advance.set.giveBack()
+	mem.SetCapacity(mem.Used())
+	b.checkpoint()
+	if _, err := mem.Stat(b.pathOf(0, ".index")); err == nil {
+		t.Fatal("the index file is still there")
+	}
+	b.checkRounds()
+	mem.SetCapacity(1 << 30)
+	b.now = b.now.Add(2 * time.Minute)
+	b.checkpoint()
+	b.wantFewEntries(b.l, "with space again")
+	b.wantWholeFiles()
+	if slices.ContainsFunc(b.events, func(e Event) bool { return e.Kind == EventIndexRebuilt }) {
+		t.Errorf("an index was rebuilt: %v", b.events)
+	}
+}
+
+func TestIndexes_DropDuringAppendsAndReads(t *testing.T) {
+	b := newDenseBed(t)
+	done := make(chan struct{})
+	var group sync.WaitGroup
+	for _, step := range []func(i int64){
+		func(i int64) { b.checkRound(3 * (i * 37 % denseRounds)) },
+		func(int64) { b.checkRound(b.l.Frontiers().LastStable/3*3 - 3) },
+		func(i int64) {
+			if _, err := b.l.Checkpoint(t.Context()); err != nil {
+				t.Error(err)
+			}
+			b.o.Files.CloseIdle(i * time.Minute.Milliseconds())
+		},
+	} {
+		group.Go(func() {
+			for i := int64(0); ; i++ {
+				select {
+				case <-done:
+					return
+				default:
+					step(i)
+				}
+			}
+		})
+	}
+	b.appendRounds(denseRounds)
+	close(done)
+	group.Wait()
+	b.checkRounds()
+	b.wantWholeFiles()
+}
