@@ -50,6 +50,7 @@ func (u *upkeep) run(ctx context.Context) {
 			u.round(ctx)
 		}
 		l.o.Files.SyncAndClose(nil)
+		l.o.Files.CloseIdle(time.Now().UnixMilli())
 		if appended == seen {
 			timer.Reset(upkeepTickIdle)
 		} else {

@@ -97,6 +97,7 @@ func (c *Catalog) tick(now time.Time) {
 	}
 	if files := c.o.Log.Files; files != nil {
 		files.SyncAndClose(nil)
+		files.CloseIdle(now.UnixMilli())
 	}
 }
 

@@ -128,3 +128,18 @@ func TestCheckpoint_AgeWaitsForSpace(t *testing.T) {
 		}
 	}
 }
+
+func TestMaintenance_ClosesIdleSegments(t *testing.T) {
+	r := newLagRig(t, false)
+	r.write(plain, "k=v")
+	r.roll()
+	r.idle(1)
+	r.expect(r.committed)
+	if n := r.Metrics().OpenSegments; n != 1 {
+		t.Fatalf("after a read, %d segments are open", n)
+	}
+	r.idle(2)
+	if n := r.Metrics().OpenSegments; n != 0 {
+		t.Errorf("after two idle minutes, %d segments are open", n)
+	}
+}
