@@ -51,18 +51,12 @@ func (in storeInside) CheckTopic(name string, config TopicConfig) error {
 // TopicDefaults returns the defaults without a copy, or nil until Configure. They must not be modified.
 func (in storeInside) TopicDefaults() *topicconfig.Defaults { return in.s.defaults.Load() }
 
-// AwaitMore is the wait of Store.Fetch, for a caller that must hold no records meanwhile. It closes the results of a
-// fetch that has found too little, and returns when the next one may find enough, after WaitMax, or when ctx ends.
-func (in storeInside) AwaitMore(ctx context.Context, results []FetchResult, requests []FetchRequest, o FetchOptions) error {
-	s := in.s
-	s.waits.Add(1)
-	p := s.newPoller(len(results), o.WaitMax)
-	defer s.endPoller(p)
-	lacked, download := await(p.waits, results, &o), pendingOf(results)
-	closeAll(results)
-	_, _, err := p.sleep(ctx, s, requests, o.Isolation, lacked, download)
-	return err
-}
+// CountWait counts the wait of a caller of Store.Fetch that watches the logs itself.
+func (in storeInside) CountWait() { in.s.waits.Add(1) }
+
+// Download returns the download for which an empty result of Store.Fetch waits, or nil. The channel is closed no later
+// than those of the following results.
+func (storeInside) Download(r *FetchResult) <-chan struct{} { return r.pending }
 
 // RunJob makes one attempt of a worker pool on the caller's goroutine, for simulators. The lock is not renewed.
 func (in storeInside) RunJob(ctx context.Context, o PoolOptions, producer *Producer, d *Delivery, handle func(*Txn) error) error {

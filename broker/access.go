@@ -172,17 +172,21 @@ func (a *access) mayConfigs(do kmsg.ACLOperation, r configResource) error {
 // mayFetch returns an error unless the user may read a topic. A request of a replica needs the
 // rights of a broker instead.
 func (a *access) mayFetch(req *kmsg.FetchRequest, topic string) error {
-	replica := req.ReplicaID
-	if req.Version >= fetchReplicaState {
-		replica = req.ReplicaState.ID
-	}
-	if replica < 0 {
+	if !isReplica(req) {
 		return a.mayTopic(kmsg.ACLOperationRead, topic)
 	}
 	if err := a.mayCluster(kmsg.ACLOperationClusterAction); err != nil {
 		return refusal.New(errorcode.TopicDenied, err.Error())
 	}
 	return nil
+}
+
+// isReplica reports whether the sender of a Fetch claims to be a broker.
+func isReplica(req *kmsg.FetchRequest) bool {
+	if req.Version >= fetchReplicaState {
+		return req.ReplicaState.ID >= 0
+	}
+	return req.ReplicaID >= 0
 }
 
 // authorizeCommit returns the error of each offset that the user may not commit. A commit in a transaction has

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/oncelog/oncelog/broker/internal/fetchsession"
 	"github.com/oncelog/oncelog/broker/internal/sharesession"
 )
 
@@ -60,6 +61,8 @@ type connection interface {
 	sessionEnd() time.Time
 	// effects returns the effects of answered requests that later requests of the connection must see.
 	effects() *unseen
+	// watchlist returns the partitions that the recent fetches of the connection have named.
+	watchlist() *fetchsession.Watchlist
 	// beginWait returns the context of a wait for records.
 	beginWait(*role) context.Context
 	// holdShares makes the end of the connection end the share sessions that it has opened in a cache.

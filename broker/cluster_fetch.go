@@ -5,6 +5,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/fetchsession"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/log"
 )
@@ -58,11 +59,12 @@ func (r *routing) hasPartitions(req *kmsg.FetchRequest) bool {
 		if err != nil || !r.call.access.can(kmsg.ACLOperationRead, kmsg.ACLResourceTypeTopic, name) {
 			return false
 		}
+		last := oncelog.TopicPartition{Topic: name} // A topic that has a partition has all before it.
 		for k := range t.Partitions {
-			tp := oncelog.TopicPartition{Topic: name, Index: t.Partitions[k].Partition}
-			if _, err := r.call.store.Find(tp); err != nil {
-				return false
-			}
+			last.Index = max(last.Index, t.Partitions[k].Partition)
+		}
+		if _, err := r.call.store.Find(last); err != nil {
+			return false
 		}
 	}
 	return true
@@ -95,11 +97,30 @@ func (n *nearer) fill(a *kmsg.FetchResponseTopicPartition) {
 // racks decides where the partitions of one Fetch are read.
 type racks struct {
 	followers []int32 // in the client's rack, if this node leads and is not in it
+	follows   bool    // this node is a follower, and the client names its rack
 	asked     bool    // a follower has asked the leader how far it is
 	confirmed bool
 
 	topic  string // whose placement was looked up last
 	placed placement
+}
+
+// racksOf returns where a client in a rack reads.
+func (c *call) racksOf(rack string) racks {
+	switch {
+	case c.cluster == nil || rack == "":
+		return racks{}
+	case !c.leads:
+		return racks{follows: true}
+	case rack == c.options.Rack:
+		return racks{}
+	}
+	return racks{followers: c.cluster.look().inRack(rack, c.endpoints().listenerID())}
+}
+
+// hasReplica reports whether the leader has a follower in the client's rack to which it can send the client.
+func (r *racks) hasReplica(of *role, l *log.Log) bool {
+	return len(r.followers) > 0 && len(r.replicasInRack(of, l.Partition())) > 0
 }
 
 // replicasInRack returns the followers in the client's rack that are described as replicas of a partition. The Java
@@ -116,27 +137,14 @@ var errNotYet = refusal.New(errorcode.OffsetNotAvailable, "this follower does no
 
 // checkRack returns a *nearer if the client is to read a partition at a follower. A follower returns
 // errNotYet for an offset that may exist on the leader only.
-func (c *call) checkRack(r *racks, rack string, tp oncelog.TopicPartition, offset int64) error {
-	if c.cluster == nil || rack == "" || c.leads && rack == c.options.Rack {
-		return nil
-	}
-	at, err := offsetsOf(c.store, tp)
-	if err != nil {
-		return err
-	}
-	if c.leads {
-		if r.followers == nil {
-			r.followers = c.cluster.look().inRack(rack, c.endpoints().listenerID())
+func (c *call) checkRack(r *racks, p *fetchsession.Watched) error {
+	inLog := p.At.LogStart <= p.Offset && p.Offset <= p.At.HighWatermark
+	if inLog && len(r.followers) > 0 {
+		if near := r.replicasInRack(c.role, p.Log.Partition()); len(near) > 0 {
+			return &nearer{near[int(p.Index)%len(near)], p.At}
 		}
-		if len(r.followers) == 0 || offset < at.LogStart || offset > at.HighWatermark {
-			return nil
-		}
-		if near := r.replicasInRack(c.role, tp); len(near) > 0 {
-			return &nearer{near[int(tp.Index)%len(near)], at}
-		}
-		return nil
 	}
-	if offset <= at.HighWatermark {
+	if !r.follows || p.Offset <= p.At.HighWatermark {
 		return nil
 	}
 	if !r.asked {

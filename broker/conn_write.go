@@ -57,6 +57,7 @@ func (c *conn) write(q *request) error {
 	if isFetch {
 		var frame net.Buffers
 		frame, out.B = records.encode(out.B, h)
+		records.dropAnswers()
 		q.call.metering.fetched(frame)
 		return c.writeFetch(frame, records.large, records)
 	}

@@ -26,8 +26,9 @@
 //
 // Options.MemoryMax limits the memory of all clients together. Before a request allocates memory, it
 // is charged for its bytes, its decoded form, decompression, records and its response. It waits if
-// the limit is reached. Groups may use a fixed share of the limit. Fetches that wait, and
-// their sessions, have an account of their own. Options.Limits bounds the state that outlives requests.
+// the limit is reached. Groups may use a fixed share of the limit. Fetches that wait, their
+// sessions, and what a connection remembers of its partitions have an account of their own.
+// Options.Limits bounds the state that outlives requests.
 //
 // # Users
 //

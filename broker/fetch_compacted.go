@@ -170,9 +170,9 @@ func appendFiller(dst []byte, end int64) []byte {
 }
 
 // needsFiller reports whether compaction has left nothing between the offset that the client asked for
-// in the i-th partition and the end, and the client can take a filler.
+// in the i-th changed partition and the end, and the client can take a filler.
 func (f *fetching) needsFiller(i int, r *oncelog.FetchResult) bool {
-	if r.Err != nil || r.Len() > 0 || r.NextOffset() <= f.session.Partitions[i].Offset || !f.isAtEnd(r.Fetched) {
+	if r.Err != nil || r.Len() > 0 || r.NextOffset() <= f.changed[i].Offset || !f.isAtEnd(r.Fetched) {
 		return false
 	}
 	return !f.byRecords() || !f.hurried && (f.req.Version > fetchOldest || f.req.IsolationLevel == 1)

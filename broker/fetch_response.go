@@ -4,10 +4,13 @@ import (
 	"encoding/binary"
 	"errors"
 	"net"
+	"slices"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/internal/fetchsession"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
@@ -15,9 +18,10 @@ import (
 // mapped segments.
 type fetchResponse struct {
 	kmsg.FetchResponse
-	results []oncelog.FetchResult
-	large   []largeRecords // the results in the response with more than copiedMax bytes, in its order
-	sparse  bool           // the results are copies, and the client must not get their batches without records
+	answers *[]fetchsession.Answer // of all topics; from answerLists
+	results []oncelog.FetchResult  // of the partitions that were read
+	large   []largeRecords         // the results in the response with more than copiedMax bytes, in its order
+	sparse  bool                   // the results are copies, and the client must not get their batches without records
 
 	elsewhere *refusal.Error // why the node has refused all partitions; nil: it serves
 }
@@ -25,6 +29,36 @@ type fetchResponse struct {
 // copiedMax is the size up to which records are copied into the response. Larger ones go from
 // the memory of the store to the socket.
 const copiedMax = 4 << 10
+
+// answerLists has the memory for the answers of responses. Idle consumers without a session would otherwise keep the
+// garbage collector busy.
+var answerLists = sync.Pool{New: func() any { return new([]fetchsession.Answer) }}
+
+// reserve makes room for so many calls of add.
+func (r *fetchResponse) reserve(partitions int) {
+	r.answers = answerLists.Get().(*[]fetchsession.Answer)
+	*r.answers = slices.Grow((*r.answers)[:0], partitions)
+}
+
+// add adds a copy of the answer for a partition.
+func (r *fetchResponse) add(p *fetchsession.Watched, a *fetchsession.Answer) {
+	if n := len(r.Topics); n == 0 || r.Topics[n-1].Topic != p.Topic || r.Topics[n-1].TopicID != p.ID {
+		t := kmsg.NewFetchResponseTopic()
+		t.Topic, t.TopicID = p.Topic, p.ID
+		t.Partitions = (*r.answers)[len(*r.answers):]
+		r.Topics = append(r.Topics, t)
+	}
+	*r.answers = append(*r.answers, *a)
+	t := &r.Topics[len(r.Topics)-1]
+	t.Partitions = t.Partitions[:len(t.Partitions)+1]
+}
+
+// dropAnswers gives the memory of the answers back, after they were encoded.
+func (r *fetchResponse) dropAnswers() {
+	clear(*r.answers)
+	answerLists.Put(r.answers)
+	r.answers, r.Topics = nil, nil
+}
 
 // release gives the memory of the records back.
 func (r *fetchResponse) release() {

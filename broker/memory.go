@@ -201,7 +201,8 @@ func collectFor(bytes int) {
 
 // A request is charged for its whole response in advance, but most fetches of idle consumers only wait. So such a
 // request pauses: it drops what it can build again, and gives its charge back. The rest is charged to an account of
-// its own, together with the sessions, so that idle consumers never delay other requests.
+// its own, together with the sessions and with the watchlists between two fetches, so that idle consumers never delay
+// other requests.
 //
 // If that account is full, the request is answered at once. Its client would then ask all the time, so the connection
 // rests after the response. The next request stays in the kernel meanwhile.
@@ -259,7 +260,7 @@ const (
 )
 
 // reclaim frees the memory that does not come back by itself, until the broker stops. It ends idle
-// fetch sessions, and while requests wait, it closes the connections that have stalled.
+// fetch sessions and watchlists, and while requests wait, it closes the connections that have stalled.
 // These have usually moved to the spool, and then stay unless it is full.
 func (b *Broker) reclaim() {
 	for b.stopping.Err() == nil {
@@ -271,14 +272,13 @@ func (b *Broker) reclaim() {
 // reclaimOnce is a round of reclaim, in which the longest wait for memory has lasted waited.
 func (b *Broker) reclaimOnce(now time.Time, waited time.Duration) {
 	b.sessions.Expire(now.Add(-fetchsession.IdleMax))
+	b.expireWatchlists(now)
 	patient := time.Duration(b.patient.Load())
 	if waited < max(patient/5, reclaimPause) {
 		return
 	}
 	spoolFull := now.UnixNano()-b.spoolFailedAt.Load() < int64(2*spoolPause)
-	var all []*conn
-	b.eachConn(func(c *conn) { all = append(all, c) })
-	for _, c := range all {
+	for _, c := range b.allConns() {
 		sends := c.sending.stalled(now, patient) && (spoolFull || !c.out.spooling.Load())
 		receives := c.receiving.stalled(now, patient) && (spoolFull || !c.spoolsRequest.Load())
 		if (sends || receives) && c.ctx.Err() == nil {
@@ -286,6 +286,26 @@ func (b *Broker) reclaimOnce(now time.Time, waited time.Duration) {
 			c.hangUp()
 		}
 	}
+}
+
+// expireWatchlists empties the watchlists that are not in use any more. They only save work, so they give way to the
+// fetches that wait as soon as half of their memory is taken.
+func (b *Broker) expireWatchlists(now time.Time) {
+	used, unusedMax := b.waitMemory.Used(), fetchsession.IdleMax
+	if used == 0 {
+		return
+	}
+	if used > b.waitMemory.Max()/2 {
+		unusedMax = reclaimPause
+	}
+	for _, c := range b.allConns() {
+		c.watched.Expire(now.Add(-unusedMax))
+	}
+}
+
+func (b *Broker) allConns() (all []*conn) {
+	b.eachConn(func(c *conn) { all = append(all, c) })
+	return all
 }
 
 var errStalled = errors.New("broker: the client holds memory that others wait for, and sends or receives too slowly")

@@ -253,6 +253,7 @@ func TestWaits_Fetch(t *testing.T) {
 	if first, last := len(got[0].RecordBatches), len(got[49].RecordBatches); min(first, last) < 100_000 {
 		t.Errorf("the partitions have %d and %d bytes", first, last)
 	}
+	b.expireWatchlists(time.Now().Add(time.Hour))
 	until(t, "only the session is left", func() bool {
 		return b.waitMemory.Used() == b.sessions.MemoryBytes() && b.account.Used() == 0
 	})

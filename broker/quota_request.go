@@ -322,11 +322,12 @@ func (c *call) throttledFetch(req *kmsg.FetchRequest) kmsg.Response {
 	if req.SessionEpoch == 0 {
 		req.SessionEpoch = -1
 	}
-	session, err := c.sessions.Begin(&c.memory, req)
+	f, err := c.beginFetch(req)
 	if err != nil {
 		return errorResponse(req, err)
 	}
+	f.list.End()
 	resp := kmsg.NewPtrFetchResponse()
-	resp.SessionID = session.SessionID()
+	resp.SessionID = f.session.SessionID()
 	return resp
 }

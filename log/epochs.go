@@ -55,6 +55,9 @@ func (l *Log) EpochFor(offset int64) int32 {
 	return -1
 }
 
+// NextEpoch returns the leader epoch that the next appended batch gets. It takes no lock.
+func (h held) NextEpoch() int32 { return h.log.epochs.Next() }
+
 // Epochs returns the known leader epochs and their first offsets, oldest first. The slice belongs to the
 // caller.
 func (l *Log) Epochs() []storage.EpochEntry { return slices.Clone(l.epochs.Shown(l.front.LogEnd())) }

@@ -1,10 +1,12 @@
-// Package fetchsession implements incremental fetch sessions (KIP-227).
+// Package fetchsession remembers what clients read, from one Fetch to the next.
 //
-// A client with many partitions names them once, in a session. Its next requests have only the partitions
-// whose offset has changed, and the responses only those with new records, offsets or errors.
+// A client with many partitions names them once, in a session (KIP-227). Its next requests have only the partitions
+// whose offset has changed, and the responses only those with new records, offsets or errors. A session saves bytes
+// on the network. The Watchlist of a connection saves the broker the work for unchanged partitions.
 package fetchsession
 
 import (
+	"iter"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -44,6 +46,11 @@ const (
 // Partition is a partition that a client reads.
 type Partition struct {
 	partitionKey
+	wanted
+}
+
+// wanted is what a client asks of a partition.
+type wanted struct {
 	LeaderEpoch int32
 	LastEpoch   int32 // of the record before Offset; -1: the client does not say
 	Offset      int64
@@ -57,26 +64,22 @@ type partitionKey struct {
 	Index int32
 }
 
-// partitionsOf returns the partitions that a request names. One that is named again keeps its place
-// and gets the last values, as in Kafka.
-func partitionsOf(req *kmsg.FetchRequest) []Partition {
-	count := 0
+// partitionsOf returns the partitions that a request names, with repetitions, and their number.
+func partitionsOf(req *kmsg.FetchRequest) (count int, all iter.Seq[Partition]) {
 	for i := range req.Topics {
 		count += len(req.Topics[i].Partitions)
 	}
-	list, at := make([]Partition, 0, count), make(map[partitionKey]int, count)
-	for _, t := range req.Topics {
-		for _, p := range t.Partitions {
-			named := Partition{partitionKey{t.Topic, t.TopicID, p.Partition}, p.CurrentLeaderEpoch, p.LastFetchedEpoch,
-				p.FetchOffset, p.PartitionMaxBytes}
-			if i, again := at[named.partitionKey]; again {
-				list[i] = named
-			} else {
-				at[named.partitionKey], list = len(list), append(list, named)
+	return count, func(yield func(Partition) bool) {
+		for _, t := range req.Topics {
+			for i := range t.Partitions {
+				p := &t.Partitions[i]
+				key := partitionKey{t.Topic, t.TopicID, p.Partition}
+				if !yield(Partition{key, wanted{p.CurrentLeaderEpoch, p.LastFetchedEpoch, p.FetchOffset, p.PartitionMaxBytes}}) {
+					return
+				}
 			}
 		}
 	}
-	return list
 }
 
 // sessionPartition is a partition of a session, with what the client knows of it.
@@ -94,7 +97,7 @@ type session struct {
 	used  time.Time
 	bytes int // charged to Cache.memory
 
-	mu sync.Mutex // leaf
+	mu sync.Mutex // before Cache.mu, and the locks of the logs' waiters
 	// Guarded by mu.
 	epoch      int32 // of the next request
 	partitions []sessionPartition
@@ -119,11 +122,11 @@ func NewCache(share *memory.Share, weightMax int) *Cache {
 // MemoryBytes returns the memory of all sessions.
 func (s *Cache) MemoryBytes() int { return s.memory.Used() }
 
-// Request has the partitions that one Fetch reads.
+// Request is the place of one Fetch in its session.
 type Request struct {
-	session    *session // nil: none
-	next       int32    // epoch of the next request in the session
-	Partitions []Partition
+	session *session // nil: none
+	next    int32    // epoch of the next request in the session
+	list    *Watchlist
 }
 
 // SessionID returns the id of the request's session, or 0 if it has none.
@@ -136,16 +139,27 @@ func (r *Request) SessionID() int32 {
 
 var errNoSession = refusal.New(errorcode.FetchSessionIDNotFound, "there is no such session")
 
-// Begin opens, continues or closes the session of a request. It charges budget for the partitions of the session.
-func (s *Cache) Begin(budget batch.Budget, req *kmsg.FetchRequest) (Request, error) {
-	named := partitionsOf(req)
+// Begin opens, continues or closes the session of a request, and gives a list the partitions that the request reads.
+// It charges budget for the partitions of the session. Unless Begin fails, the caller must call End of the list.
+func (s *Cache) Begin(budget batch.Budget, req *kmsg.FetchRequest, list *Watchlist) (Request, error) {
+	list.begin()
 	if req.SessionEpoch == epochOpens || req.SessionEpoch == epochCloses || req.Version < 7 {
 		s.close(req.SessionID)
+		list.name(partitionsOf(req))
 		if req.SessionEpoch != epochOpens || req.Version < 7 {
-			return Request{Partitions: named}, nil
+			return Request{list: list}, nil
 		}
-		return Request{s.new(named, req.Version >= byIDSince), 1, named}, nil
+		return Request{s.new(list.named, req.Version >= byIDSince), 1, list}, nil
 	}
+	r, err := s.resume(budget, req, list)
+	if err != nil {
+		list.End()
+	}
+	return r, err
+}
+
+// resume is Begin for a request that continues a session.
+func (s *Cache) resume(budget batch.Budget, req *kmsg.FetchRequest, list *Watchlist) (Request, error) {
 	x, bytes := s.use(req.SessionID)
 	if x == nil {
 		return Request{}, errNoSession
@@ -153,22 +167,25 @@ func (s *Cache) Begin(budget batch.Budget, req *kmsg.FetchRequest) (Request, err
 	if err := budget.Take(sessionWeight * bytes); err != nil {
 		return Request{}, err
 	}
-	r, err := x.update(req, named)
-	switch next := sessionBytes(r.Partitions); {
-	case err != nil:
+	r, err := x.update(req, list)
+	if err != nil {
+		return Request{}, err
+	}
+	switch next := sessionBytes(list.named); {
 	case next == 0:
 		s.close(x.id)
-		return Request{Partitions: named}, nil
+		list.name(partitionsOf(req))
+		return Request{list: list}, nil
 	case next != bytes && !s.resize(x, next):
 		return Request{}, errNoSession // the client names all partitions again
 	}
-	return r, err
+	return r, nil
 }
 
 // sessionBytes returns the memory of a session with these partitions.
-func sessionBytes(partitions []Partition) (bytes int) {
-	for i := range partitions {
-		bytes += sessionPartitionBytes + len(partitions[i].Topic)
+func sessionBytes(partitions []*Watched) (bytes int) {
+	for _, p := range partitions {
+		bytes += sessionPartitionBytes + len(p.Topic)
 	}
 	return bytes
 }
@@ -186,26 +203,36 @@ func (s *Cache) use(id int32) (x *session, bytes int) {
 }
 
 // new opens a session. It returns nil if there is no room for it.
-func (s *Cache) new(named []Partition, byID bool) *session {
+func (s *Cache) new(named []*Watched, byID bool) *session {
 	x := &session{byID: byID, epoch: 1, used: time.Now(), bytes: sessionBytes(named)}
 	if x.bytes > s.bytesMax || !s.memory.TryTake(x.bytes) {
 		return nil
 	}
+	x.mu.Lock() // The partitions are copied last, because a client without a session asks for one in each request.
+	defer x.mu.Unlock()
+	if !s.add(x) {
+		s.memory.Release(x.bytes)
+		return nil
+	}
 	x.partitions = make([]sessionPartition, len(named))
 	for i, p := range named {
-		x.partitions[i] = sessionPartition{p, -1, -1}
+		x.partitions[i] = sessionPartition{p.Partition, -1, -1}
 	}
+	return x
+}
+
+// add gives a session its id, and reports whether there was a place for it.
+func (s *Cache) add(x *session) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.open) >= sessionsMax {
-		s.memory.Release(x.bytes)
-		return nil
+		return false
 	}
 	for x.id == 0 || s.open[x.id] != nil {
 		x.id = rand.Int32()
 	}
 	s.open[x.id] = x
-	return x
+	return true
 }
 
 // resize changes the memory of a session, and reports whether the session is open. It closes a
@@ -253,8 +280,8 @@ func (s *Cache) closeLocked(x *session) {
 	s.memory.Release(x.bytes)
 }
 
-// update adds, changes and removes the partitions that a request names, and returns all.
-func (x *session) update(req *kmsg.FetchRequest, named []Partition) (Request, error) {
+// update adds, changes and removes the partitions that a request names, and gives all to a list.
+func (x *session) update(req *kmsg.FetchRequest, list *Watchlist) (Request, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if req.SessionEpoch != x.epoch {
@@ -269,15 +296,16 @@ func (x *session) update(req *kmsg.FetchRequest, named []Partition) (Request, er
 		x.epoch = 0
 	}
 	x.epoch++
-	if len(named) > 0 {
-		x.nameLocked(named)
-	}
+	x.nameLocked(req)
 	x.forgetLocked(req.ForgottenTopics) // also what the request names, as in Kafka
-	r := Request{x, x.epoch, make([]Partition, len(x.partitions))}
-	for i := range x.partitions {
-		r.Partitions[i] = x.partitions[i].Partition
-	}
-	return r, nil
+	list.name(len(x.partitions), func(yield func(Partition) bool) {
+		for i := range x.partitions {
+			if !yield(x.partitions[i].Partition) {
+				return
+			}
+		}
+	})
+	return Request{x, x.epoch, list}, nil
 }
 
 func (x *session) forgetLocked(topics []kmsg.FetchRequestForgottenTopic) {
@@ -293,41 +321,56 @@ func (x *session) forgetLocked(topics []kmsg.FetchRequestForgottenTopic) {
 	x.partitions = slices.DeleteFunc(x.partitions, func(p sessionPartition) bool { return forgotten[p.partitionKey] })
 }
 
-func (x *session) nameLocked(named []Partition) {
-	at := make(map[partitionKey]int, len(x.partitions))
-	for i := range x.partitions {
-		at[x.partitions[i].partitionKey] = i
+// nameLocked changes and adds the partitions that a request names. It searches from the end, where those are that
+// had records.
+func (x *session) nameLocked(req *kmsg.FetchRequest) {
+	count, named := partitionsOf(req)
+	left := make(map[partitionKey]wanted, count)
+	for p := range named {
+		left[p.partitionKey] = p.wanted
 	}
-	for _, p := range named {
-		if i, known := at[p.partitionKey]; known {
-			x.partitions[i].Partition = p
-		} else {
-			at[p.partitionKey] = len(x.partitions)
-			x.partitions = append(x.partitions, sessionPartition{p, -1, -1})
+	for i := len(x.partitions) - 1; i >= 0 && len(left) > 0; i-- {
+		p := &x.partitions[i]
+		if last, found := left[p.partitionKey]; found {
+			p.wanted = last
+			delete(left, p.partitionKey)
+		}
+	}
+	for p := range named {
+		if last, isNew := left[p.partitionKey]; isNew {
+			x.partitions = append(x.partitions, sessionPartition{Partition{p.partitionKey, last}, -1, -1})
+			delete(left, p.partitionKey)
 		}
 	}
 }
 
-// Changed reports for each partition of a response whether the client must receive it, and records what
-// the client knows afterwards. It moves partitions with records to the end of the session, so that none starves
-// when responses are too small for all. The request must have a session.
-func (r *Request) Changed(answers []kmsg.FetchResponseTopicPartition) []bool {
+// Answer is the part of a response for one partition.
+type Answer = kmsg.FetchResponseTopicPartition
+
+// Respond calls answerOf for each partition of the request in turn, and send for the answers that the client must
+// receive. Neither may block. In a session it records what the client knows afterwards, and moves partitions with
+// records to the end, so that none starves when responses are too small for all.
+func (r *Request) Respond(answerOf func(*Watched) *Answer, send func(*Watched, *Answer)) {
 	x := r.session
-	news := make([]bool, len(answers))
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if x.epoch != r.next { // the client did not wait for this response: it gets all
-		for i := range news {
-			news[i] = true
+	if x != nil {
+		x.mu.Lock()
+		defer x.mu.Unlock()
+	}
+	if x == nil || x.epoch != r.next { // A client that did not wait for this response gets all, too.
+		for _, named := range r.list.named {
+			send(named, answerOf(named))
 		}
-		return news
+		return
 	}
 	first := x.partitions[:0] // It never passes the partition that is being read.
 	var last []sessionPartition
-	for i := range answers {
-		a, p := &answers[i], x.partitions[i]
-		news[i] = len(a.RecordBatches) > 0 || a.ErrorCode != errorcode.None || a.HighWatermark != p.highWatermark ||
+	for i, named := range r.list.named {
+		a, p := answerOf(named), x.partitions[i]
+		isNews := len(a.RecordBatches) > 0 || a.ErrorCode != errorcode.None || a.HighWatermark != p.highWatermark ||
 			a.LogStartOffset != p.logStart || a.DivergingEpoch.EndOffset >= 0 || a.PreferredReadReplica >= 0
+		if isNews {
+			send(named, a)
+		}
 		p.highWatermark, p.logStart = a.HighWatermark, a.LogStartOffset
 		if len(a.RecordBatches) > 0 {
 			last = append(last, p)
@@ -336,5 +379,4 @@ func (r *Request) Changed(answers []kmsg.FetchResponseTopicPartition) []bool {
 		}
 	}
 	x.partitions = append(first, last...)
-	return news
 }

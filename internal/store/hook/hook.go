@@ -17,13 +17,17 @@ import (
 // interface, and the arguments of every append would then be allocated on the heap.
 var Log = owner.Bind(log.Hold)
 
-// The next functions run in every append, or for every record of a producer. They avoid the indirect calls of Log.
+// The next functions run in every append, for every record of a producer, or for every partition of a Fetch. They avoid
+// the indirect calls of Log.
 
 // Ended is Log(l).Ended.
 func Ended(l *log.Log) bool { return log.Hold(l, owner.Store()).Ended() }
 
 // LiveConfig is Log(l).LiveConfig.
 func LiveConfig(l *log.Log) *log.Config { return log.Hold(l, owner.Store()).LiveConfig() }
+
+// NextEpoch is Log(l).NextEpoch.
+func NextEpoch(l *log.Log) int32 { return log.Hold(l, owner.Store()).NextEpoch() }
 
 // Reached is Log(l).Reached.
 func Reached(l *log.Log, end int64, level log.Durability) bool {
