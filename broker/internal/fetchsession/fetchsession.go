@@ -347,7 +347,7 @@ func (x *session) nameLocked(req *kmsg.FetchRequest) {
 // Answer is the part of a response for one partition.
 type Answer = kmsg.FetchResponseTopicPartition
 
-// Respond calls answerOf for each partition of the request in turn, and send for the answers that the client must
+// Respond calls answerOf for each partition of the request in order, and send for the answers that the client must
 // receive. Neither may block. In a session it records what the client knows afterwards, and moves partitions with
 // records to the end, so that none starves when responses are too small for all.
 func (r *Request) Respond(answerOf func(*Watched) *Answer, send func(*Watched, *Answer)) {
