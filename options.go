@@ -91,7 +91,8 @@ type Options struct {
 	// is less.
 	OpenSegmentsMax int
 	// CheckpointInterval is the longest time between an append and the next checkpoint. It limits
-	// the work of a recovery. The default is 30 s.
+	// the work of a recovery. All partitions that were written get their checkpoint together, once in
+	// each interval. The default is 30 s.
 	CheckpointInterval time.Duration
 	// CheckpointBytes brings a partition's checkpoint forward when this many bytes have been
 	// appended since the last one. The default is 64 MiB.

@@ -18,8 +18,8 @@ type maintenance struct {
 	// between two of its times counts.
 	now func() time.Time
 
-	lastRun, lastExpiry, lastClockSave time.Time
-	isBusy                             bool // The last run has seen appends that no checkpoint covers.
+	lastRound, lastExpiry, lastClockSave time.Time
+	isBusy                               bool // The last run has seen appends that no checkpoint covers.
 }
 
 func newMaintenance(c *Catalog) *maintenance {
@@ -28,7 +28,7 @@ func newMaintenance(c *Catalog) *maintenance {
 		m.now = c.o.Log.Now
 	}
 	now := m.now()
-	m.lastRun, m.lastClockSave = now, now
+	m.lastRound, m.lastClockSave = now, now
 	m.lastExpiry = now.Add(-c.o.ExpiryInterval) // Producers may have been idle in earlier runs, and this one may be short.
 	return m
 }
@@ -42,10 +42,10 @@ const (
 
 // seen is what maintenance last saw of one log.
 type seen struct {
-	bytes    int64     // appended before its last checkpoint
-	since    time.Time // the last run before the first append after that; zero: there was none
-	failedAt time.Time // of the last checkpoint that failed; the next one waits for an interval
-	// early is set if the journal lacked some of those bytes, so that the checkpoint may have left them out.
+	bytes    int64     // appended before its last checkpoint; less if the log needs another one anyway
+	failedAt time.Time // of the last checkpoint that failed; until an interval has passed, bytes cause no other
+	// early is set if bytes have caused the last checkpoint, and the journal lacked some of them. The checkpoint may
+	// have left those out.
 	early bool
 }
 
@@ -66,7 +66,6 @@ func (m *maintenance) run(context.Context) {
 		m.lastClockSave = now
 		c.clock.save()
 	}
-	m.lastRun = now
 }
 
 // hasPassed reports whether two times are at least an interval apart.
@@ -103,31 +102,26 @@ func (c *Catalog) tick(now time.Time) {
 
 // checkpointDue makes the checkpoints that are due, and reports whether anything was appended
 // since the last ones.
+//
+// Recording a checkpoint rewrites files that list all partitions. So the store has one clock, and each of its rounds
+// covers all logs that need a checkpoint. Only Options.CheckpointBytes causes one between two rounds.
 func (m *maintenance) checkpointDue(now time.Time) (busy bool) {
 	c := m.c
 	var due []*partition
+	isRound := m.beginRound(now)
 	lived := c.o.Log.Clock.Lived()
 	for _, p := range c.serving() {
 		s := &p.seen
 		appended := p.log.AppendedBytes()
-		switch {
-		case appended == s.bytes:
-			s.since = time.Time{}
-		case s.since.IsZero():
-			s.since = m.lastRun
-		}
-		waiting := !s.since.IsZero()
-		busy = busy || waiting || s.early
-		isDue := s.early && !awaitsJournal(p.log) // No later append will cause the checkpoint of the rest.
-		mayRetry := hasPassed(c.o.CheckpointInterval, s.failedAt, now)
-		if waiting {
-			isLarge := appended-s.bytes >= c.o.CheckpointBytes
-			isOld := hasPassed(c.o.CheckpointInterval, s.since, now)
-			isDue = mayRetry && (isLarge || isOld)
-		}
-		if isDue || (mayRetry && own(p.log).AreIdleTimesDue(lived)) {
+		pending := appended - s.bytes
+		isWritten := pending > 0 || s.early
+		busy = busy || isWritten
+		isLarge := pending >= c.o.CheckpointBytes && hasPassed(c.o.CheckpointInterval, s.failedAt, now)
+		isRest := s.early && pending == 0 && !awaitsJournal(p.log) // No later append will cause its checkpoint.
+		isInRound := isRound && (isWritten || own(p.log).AreIdleTimesDue(lived))
+		if isLarge || isRest || isInRound {
 			due = append(due, p)
-			s.bytes, s.since, s.early = appended, time.Time{}, awaitsJournal(p.log)
+			s.noteCheckpoint(appended, isLarge, awaitsJournal(p.log))
 		}
 	}
 	if len(due) == 0 {
@@ -143,6 +137,31 @@ func (m *maintenance) checkpointDue(now time.Time) (busy bool) {
 		}
 	}
 	return busy
+}
+
+// beginRound reports whether a round of checkpoints is due. If so, the next interval begins.
+func (m *maintenance) beginRound(now time.Time) bool {
+	c := m.c
+	if !hasPassed(c.o.CheckpointInterval, m.lastRound, now) {
+		return false
+	}
+	m.lastRound = now
+	if c.member != nil { // The node has a clock of its own, for a checkpoint that covers all logs.
+		return !c.member.applier.awaitsCheckpoint()
+	}
+	if j := c.journal(); j != nil { // A checkpoint leaves out what the journal lacks.
+		j.TryFlush()
+	}
+	return true
+}
+
+// noteCheckpoint records that a checkpoint begins after so many bytes. isPartial is set if the journal lacks some.
+func (s *seen) noteCheckpoint(appended int64, isLarge, isPartial bool) {
+	s.bytes = appended
+	s.early = isPartial && isLarge
+	if isPartial && !isLarge { // The rest has only just arrived, and the next round is soon enough.
+		s.bytes--
+	}
 }
 
 // awaitsJournal reports whether a log has records that its journal lacks.

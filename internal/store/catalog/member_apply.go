@@ -21,16 +21,22 @@ type applier struct {
 
 	// applied is the index up to which all entries are applied, or are being applied by a goroutine
 	// that Member.Settle waits for.
-	applied atomic.Uint64
-	changes atomic.Uint64 // index of the last change that is in effect
-	starts  appliedStarts
+	applied  atomic.Uint64
+	recorded atomic.Uint64 // applied, as of the last checkpoint
+	changes  atomic.Uint64 // index of the last change that is in effect
+	starts   appliedStarts
 }
 
 // resume continues at the indexes that startup has read.
 func (a *applier) resume() {
 	a.applied.Store(a.c.checkpoints.Applied())
+	a.recorded.Store(a.applied.Load())
 	a.changes.Store(a.c.manifest.Membership.Index)
 }
+
+// awaitsCheckpoint reports whether entries were applied since the last checkpoint. The node then makes one within
+// Options.CheckpointInterval.
+func (a *applier) awaitsCheckpoint() bool { return a.applied.Load() > a.recorded.Load() }
 
 // apply implements Member.Apply.
 func (a *applier) apply(ctx context.Context, index uint64, entry []byte) error {
@@ -200,6 +206,7 @@ func (a *applier) checkpoint(ctx context.Context, copied bool) (index uint64, er
 	if err != nil {
 		return 0, fmt.Errorf("checkpoint %s: %w", c.dir, err)
 	}
+	a.recorded.Store(index)
 	return index, nil
 }
 

@@ -58,7 +58,7 @@ type Checkpoints struct {
 	marks   bool                      // the next rewrite must include high watermarks
 	round   *round                    // rewrite in progress, or nil
 	applied *applied                  // of a member, whose points are in AppliedFile only; else nil
-	Writes  int64                     // rewrites so far
+	Writes  int64                     // rewrites so far that have changed a file
 }
 
 // round is one rewrite of the files.
@@ -297,7 +297,9 @@ func (b *Checkpoints) rewriteLocked() error {
 	}
 	b.Mu.Lock()
 	b.round = nil
-	b.Writes++
+	if !slices.EqualFunc(old[:], next[:], bytes.Equal) {
+		b.Writes++
+	}
 	if r.err == nil {
 		b.content, b.durable = next, r.version
 		b.marks = b.marks && !marks
