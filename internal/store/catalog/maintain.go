@@ -18,8 +18,11 @@ type maintenance struct {
 	// between two of its times counts.
 	now func() time.Time
 
-	lastRound, lastExpiry, lastClockSave time.Time
-	isBusy                               bool // The last run has seen appends that no checkpoint covers.
+	lastRound, lastLook, lastExpiry, lastClockSave time.Time
+
+	// The results of the last look at the logs.
+	isBusy    bool // There are appends that no checkpoint covers.
+	isFilling bool // A log may need a checkpoint for its bytes within tickIdle.
 }
 
 func newMaintenance(c *Catalog) *maintenance {
@@ -40,6 +43,10 @@ const (
 	tickIdle = time.Second
 )
 
+// fillingShare is the share of Options.CheckpointBytes from which on a log is watched at each tickBusy. A log that gets
+// less than that in one tickBusy does not reach CheckpointBytes in one tickIdle.
+const fillingShare = 16
+
 // seen is what maintenance last saw of one log.
 type seen struct {
 	bytes    int64     // appended before its last checkpoint; less if the log needs another one anyway
@@ -57,7 +64,10 @@ func (m *maintenance) run(context.Context) {
 	c.tick(now)
 	c.endShortages()
 	m.forget()
-	m.isBusy = m.checkpointDue(now)
+	if m.isLookDue(now) {
+		m.isBusy = m.checkpointDue(now)
+		m.lastLook = now
+	}
 	if hasPassed(c.o.ExpiryInterval, m.lastExpiry, now) {
 		m.lastExpiry = now
 		m.expire()
@@ -66,6 +76,13 @@ func (m *maintenance) run(context.Context) {
 		m.lastClockSave = now
 		c.clock.save()
 	}
+}
+
+// isLookDue reports whether a run must look at all logs. That takes time in a large store, so a trickle of appends
+// causes no more looks than an idle store gets.
+func (m *maintenance) isLookDue(now time.Time) bool {
+	o := &m.c.o
+	return o.Manual || m.isFilling || hasPassed(tickIdle, m.lastLook, now) || hasPassed(o.CheckpointInterval, m.lastRound, now)
 }
 
 // hasPassed reports whether two times are at least an interval apart.
@@ -109,17 +126,23 @@ func (m *maintenance) checkpointDue(now time.Time) (busy bool) {
 	c := m.c
 	var due []*partition
 	isRound := m.beginRound(now)
+	asksLogs := isRound || m.lastLook.IsZero() // A run may end before its first round.
 	lived := c.o.Log.Clock.Lived()
-	for _, p := range c.serving() {
+	m.isFilling = false
+	for _, p := range c.inOrder() {
+		if !p.serves() {
+			continue
+		}
 		s := &p.seen
 		appended := p.log.AppendedBytes()
 		pending := appended - s.bytes
 		isWritten := pending > 0 || s.early
 		busy = busy || isWritten
+		m.isFilling = m.isFilling || s.early || pending > c.o.CheckpointBytes/fillingShare
 		isLarge := pending >= c.o.CheckpointBytes && hasPassed(c.o.CheckpointInterval, s.failedAt, now)
 		isRest := s.early && pending == 0 && !awaitsJournal(p.log) // No later append will cause its checkpoint.
-		isInRound := isRound && (isWritten || own(p.log).AreIdleTimesDue(lived))
-		if isLarge || isRest || isInRound {
+		isTimed := (isRound && isWritten) || (asksLogs && own(p.log).AreIdleTimesDue(lived))
+		if isLarge || isRest || isTimed {
 			due = append(due, p)
 			s.noteCheckpoint(appended, isLarge, awaitsJournal(p.log))
 		}
@@ -127,7 +150,6 @@ func (m *maintenance) checkpointDue(now time.Time) (busy bool) {
 	if len(due) == 0 {
 		return busy
 	}
-	sortPartitions(due)
 	failed := c.checkpointSome(c.background, due)
 	for _, p := range due {
 		if err := failed[p.Partition]; err != nil {

@@ -15,7 +15,7 @@ import (
 func (c *Catalog) Count(do func(tp topic.Partition, l *log.Log, err error)) (closed log.Metrics) {
 	c.mu.RLock()
 	closed, leaving := c.retired, c.leaving
-	open := c.allLocked()
+	open := c.inOrderLocked()
 	c.mu.RUnlock()
 	for _, p := range open {
 		do(p.Partition, p.log, p.err)

@@ -34,6 +34,7 @@ type registry struct {
 	leaving    []*partition // logs of topics whose deletion is not certain yet: they take no appends. Changed with changeMu held too
 	retired    log.Metrics  // counters of logs that were closed
 
+	ordered atomic.Pointer[orderedPartitions]
 	lookups atomic.Int64 // calls of Partition
 }
 
@@ -85,7 +86,7 @@ func (r *registry) Total(name string) int {
 // Each calls do for every partition, in order, with its log or the error with which it was
 // refused.
 func (r *registry) Each(do func(tp topic.Partition, l *log.Log, err error)) {
-	for _, p := range r.all() {
+	for _, p := range r.inOrder() {
 		do(p.Partition, p.log, p.err)
 	}
 }
@@ -183,34 +184,37 @@ func (r *registry) lookUp(tp topic.Partition) (*partition, error) {
 	return p, nil
 }
 
-// all returns the partitions, in order.
-func (r *registry) all() []*partition {
+// all returns the partitions in order, in a list that the caller may modify.
+func (r *registry) all() []*partition { return slices.Clone(r.inOrder()) }
+
+// inOrder returns the partitions in a list that the caller must not modify. It sorts and allocates only after a
+// change, so periodic work can call it often.
+func (r *registry) inOrder() []*partition {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	return r.allLocked()
+	return r.inOrderLocked()
 }
 
-func (r *registry) allLocked() []*partition {
-	list := make([]*partition, 0, len(r.partitions))
-	for _, p := range r.partitions {
-		list = append(list, p)
+func (r *registry) inOrderLocked() []*partition {
+	layout := r.partitionMap.topics.Load()
+	if last := r.ordered.Load(); last != nil && last.layout == layout {
+		return last.list
 	}
-	slices.SortFunc(list, func(a, b *partition) int { return a.Compare(b.Partition) })
+	list := slices.Collect(maps.Values(r.partitions))
+	sortPartitions(list)
+	r.ordered.Store(&orderedPartitions{layout, list})
 	return list
 }
 
-// serving returns the partitions that take appends. A failed one gets no maintenance until it
-// is reopened.
+// orderedPartitions is a result of inOrder. It is valid until partitionMap replaces its topics.
+type orderedPartitions struct {
+	layout *map[string][]*partition
+	list   []*partition
+}
+
+// serving is all for the partitions that take appends.
 func (r *registry) serving() []*partition {
-	r.mu.RLock()
-	defer r.mu.RUnlock()
-	list := make([]*partition, 0, len(r.partitions))
-	for _, p := range r.partitions {
-		if p.log != nil && p.log.Failed() == nil {
-			list = append(list, p)
-		}
-	}
-	return list
+	return slices.DeleteFunc(r.all(), func(p *partition) bool { return !p.serves() })
 }
 
 // current reports whether p has not been replaced or deleted.
@@ -311,6 +315,9 @@ type partition struct {
 	tenure  *Tenure  // of log, or else of the last log that has served; nil if there was none
 	seen    seen     // only the maintenance loop uses it
 }
+
+// serves reports whether the partition takes appends. A failed one gets no maintenance until it is reopened.
+func (p *partition) serves() bool { return p.log != nil && p.log.Failed() == nil }
 
 // abandon closes the log of a partition without writing anything.
 func (p *partition) abandon() error {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"slices"
 
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
@@ -137,14 +136,11 @@ func (c *Catalog) rescueFailed(ctx context.Context, tp topic.Partition) error {
 
 // starved returns the partitions for which isStarved is true, in order.
 func (r *registry) starved() (list []topic.Partition) {
-	r.mu.RLock()
-	defer r.mu.RUnlock()
-	for tp, p := range r.partitions {
+	for _, p := range r.inOrder() {
 		if p.isStarved() {
-			list = append(list, tp)
+			list = append(list, p.Partition)
 		}
 	}
-	slices.SortFunc(list, topic.Partition.Compare)
 	return list
 }
 

@@ -45,7 +45,6 @@ func (m *maintenance) retain() {
 		return
 	}
 	list := c.serving()
-	sortPartitions(list)
 	if c.member.follows() {
 		c.reportRetention(list, hook.SweepAll(c.background, logsOf(list), false, c.o.each))
 	} else {

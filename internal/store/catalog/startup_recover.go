@@ -248,7 +248,6 @@ func (s *startup) prepareAll(list []*partition) {
 // shedder returns a function that removes the derived files of more loaded logs with each call, until none are left.
 func (s *startup) shedder() func() bool {
 	left, step := s.c.all(), 16
-	sortPartitions(left)
 	return func() bool {
 		list := left[:min(step, len(left))]
 		left = left[len(list):]
