@@ -83,7 +83,8 @@ type Options struct {
 	Kafka *KafkaOptions
 
 	// RecoveryParallelism is the number of partitions that are opened, recovered or closed at the
-	// same time. The default is twice the number of processors, but at least 16, and at most a
+	// same time. The default is twice the number of processors, or one for each 16 MiB of the memory
+	// limit (GOMEMLIMIT, or that of the container) if that is less. It is at least 16, and at most a
 	// sixteenth of the limit on open files (ulimit -n).
 	RecoveryParallelism int
 	// OpenSegmentsMax is the number of sealed segments that stay open. Each needs up to four file

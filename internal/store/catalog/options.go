@@ -35,7 +35,7 @@ type Options struct {
 	JournalBytes    int64  // of the commit journal; 0: 64 MiB
 	TailBytes       int64  // of the mapped file; 0: 64 MiB
 
-	Parallelism        int           // logs that are opened, recovered or closed at once; 0: twice the processors, at least 16, as far as descriptors allow
+	Parallelism        int           // logs that are opened, recovered or closed at once; 0: see defaultParallelism
 	CheckpointInterval time.Duration // 0: 30 s
 	CheckpointBytes    int64         // of a partition, appended since its last checkpoint: another one is due then, even before the interval ends; 0: 64 MiB
 	RetentionInterval  time.Duration // 0: 5 min
@@ -95,7 +95,7 @@ func (o Options) withDefaults() Options {
 		o.Parallelism, o.Compaction.Parallelism, o.Compaction.BytesPerSecond = 1, 1, -1
 	}
 	if o.Parallelism == 0 {
-		o.Parallelism = withinDescriptors(max(2*runtime.GOMAXPROCS(0), 16)) // most of them wait for the device
+		o.Parallelism = defaultParallelism(runtime.GOMAXPROCS(0), memoryLimit)
 	}
 	if o.CheckpointInterval == 0 {
 		o.CheckpointInterval = DefaultCheckpointInterval
@@ -114,10 +114,6 @@ func (o Options) withDefaults() Options {
 	}
 	return o
 }
-
-// withinDescriptors limits how many logs are worked on at once. Each needs two descriptors, and
-// together they get an eighth of those of the process.
-func withinDescriptors(logs int) int { return min(logs, max(vfs.DescriptorsMax()/16, 2)) }
 
 // durability returns the durability of topics whose configuration has none.
 func (o *Options) durability() log.Durability {
