@@ -261,14 +261,8 @@ func (c *Catalog) apply(ctx context.Context, ch *datadir.Change) error {
 	if ch.Drop != "" {
 		return c.drop(ch)
 	}
-	if len(ch.Topics) == 1 {
-		i, found := c.manifest.Find(ch.Topics[0].Name)
-		switch t := &ch.Topics[0]; {
-		case !found || c.manifest.Topics[i].ID != t.ID:
-			return c.grow(ctx, ch, 0)
-		case c.manifest.Topics[i].Partitions < t.Partitions:
-			return c.grow(ctx, ch, c.manifest.Topics[i].Partitions)
-		}
+	if members := c.newPartitions(ch); len(members) > 0 {
+		return (&growth{c: c, change: ch, members: members}).apply(ctx)
 	}
 	return c.amend(ch)
 }

@@ -20,23 +20,26 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// growth is a change that creates the partitions of a topic from an index on. Its caller holds changeMu.
+// growth is a change that creates partitions. Only a change that is committed may have several topics, because undo
+// takes back one. Its caller holds changeMu.
 type growth struct {
 	c       *Catalog
 	change  *datadir.Change
-	topic   datadir.Topic             // as it is after the change
-	from    int32                     // the index of the first new partition
-	members []datadir.StoredPartition // the new partitions
+	members []datadir.StoredPartition // the new partitions, topic by topic
 }
 
-// grow applies a change that creates the partitions of a topic from an index on.
-func (c *Catalog) grow(ctx context.Context, ch *datadir.Change, from int32) error {
-	g := &growth{c: c, change: ch, topic: ch.Topics[0], from: from}
-	for i := from; i < g.topic.Partitions; i++ {
-		tp := topic.Partition{Topic: g.topic.Name, Index: i}
-		g.members = append(g.members, datadir.StoredPartition{Partition: tp, Topic: g.topic})
+// newPartitions returns the partitions that a change creates.
+func (c *Catalog) newPartitions(ch *datadir.Change) (members []datadir.StoredPartition) {
+	for _, t := range ch.Topics {
+		from := int32(0)
+		if i, found := c.manifest.Find(t.Name); found && c.manifest.Topics[i].ID == t.ID {
+			from = c.manifest.Topics[i].Partitions
+		}
+		for i := from; i < t.Partitions; i++ {
+			members = append(members, datadir.StoredPartition{Partition: topic.Partition{Topic: t.Name, Index: i}, Topic: t})
+		}
 	}
-	return g.apply(ctx)
+	return members
 }
 
 // apply creates the directories, then writes the manifest, and then opens the logs.
@@ -75,7 +78,9 @@ func (g *growth) apply(ctx context.Context) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.enterLocked(g.topic)
+	for _, t := range g.change.Topics {
+		c.enterLocked(t)
+	}
 	c.placeLocked(list...)
 	return nil
 }
@@ -84,11 +89,16 @@ func (g *growth) apply(ctx context.Context) error {
 // A committed change cannot be refused, so it also gets the last space.
 func (g *growth) prepare() error {
 	c := g.c
-	if err := c.removeUndone(g.topic.Name); err != nil {
-		return err
+	for _, t := range g.change.Topics {
+		if err := c.removeUndone(t.Name); err != nil {
+			return err
+		}
 	}
-	if len(g.members) > 0 && g.members[0].Partition.Index == 0 {
-		if err := c.finishDeletions(g.topic.Name); err != nil {
+	for _, m := range g.members {
+		if m.Partition.Index > 0 {
+			continue
+		}
+		if err := c.finishDeletions(m.Topic.Name); err != nil {
 			return err
 		}
 	}
@@ -146,32 +156,41 @@ func (g *growth) makeDirs() error {
 // of a file, ext4 to 65 000.
 const linksMax = 1000
 
-// makeDirsTogether is makeDirs with a few flushes. The file with the topic id is the same in all
-// partitions, and nothing changes it in place. So most get a link to one that is synced: that takes
+// makeDirsTogether is makeDirs with a few flushes for each topic. The file with the topic id is the same in all
+// partitions of a topic, and nothing changes it in place. So most get a link to one that is synced: that takes
 // no block, and no power loss leaves an empty file, which Kafka would refuse. After an error it can
 // be done again.
 func (g *growth) makeDirsTogether() error {
 	c := g.c
 	dirs := make([]string, len(g.members))
-	for i := range g.members {
-		dirs[i] = filepath.Join(c.dir, g.members[i].Partition.String())
-	}
-	for first := 0; first < len(g.members); first += linksMax {
-		if err := g.makeDir(&g.members[first], vfs.Replace); err != nil {
-			return err
+	sources := make([]int, len(g.members)) // the member whose file each one shares
+	source := 0
+	for i, m := range g.members {
+		if m.Topic.Name != g.members[source].Topic.Name || i-source == linksMax {
+			source = i
 		}
-		synced := filepath.Join(dirs[first], checkpoint.PartitionMetadataFile)
-		link := func(fsys vfs.FS, path string, content []byte) error {
+		sources[i] = source
+		dirs[i] = filepath.Join(c.dir, m.Partition.String())
+	}
+	firsts := slices.Compact(slices.Clone(sources))
+	err := inParallel(len(firsts), c.o.Parallelism, func(i int) error { return g.makeDir(&g.members[firsts[i]], vfs.Replace) })
+	if err != nil {
+		return err
+	}
+	err = inParallel(len(g.members), g.unsyncedParallelism(), func(i int) error {
+		if sources[i] == i {
+			return nil
+		}
+		synced := filepath.Join(dirs[sources[i]], checkpoint.PartitionMetadataFile)
+		return g.makeDir(&g.members[i], func(fsys vfs.FS, path string, content []byte) error {
 			if vfs.Link(fsys, synced, path) == nil {
 				return nil
 			}
 			return vfs.Replace(fsys, path, content) // it succeeds, or names the cause
-		}
-		rest := g.members[first+1 : min(first+linksMax, len(g.members))]
-		err := inParallel(len(rest), g.unsyncedParallelism(), func(i int) error { return g.makeDir(&rest[i], link) })
-		if err != nil {
-			return err
-		}
+		})
+	})
+	if err != nil {
+		return err
 	}
 	return c.lock.SyncAll(c.o.Log.FS, dirs)
 }
@@ -258,9 +277,10 @@ func (g *growth) openLogs(ctx context.Context) ([]*partition, error) {
 // number again. The running store never has these partitions. The same shortage or fault often keeps the manifest
 // from being written too. The change is then in doubt, and resolveDoubt and finishDeletions do the rest later.
 func (g *growth) undo(before *datadir.Manifest) error {
-	c := g.c
-	if g.from == 0 {
-		c.manifest = c.manifest.Without(g.topic.Name)
+	c, first := g.c, g.members[0].Partition
+	isNew := first.Index == 0
+	if isNew {
+		c.manifest = c.manifest.Without(first.Topic)
 	} else {
 		c.manifest = before
 		for _, m := range slices.Backward(g.members) {
@@ -272,10 +292,10 @@ func (g *growth) undo(before *datadir.Manifest) error {
 	if err := c.resolveDoubt(); err != nil {
 		return fmt.Errorf("%w: take it back: %w", log.ErrOutcomeUnknown, err)
 	}
-	if g.from == 0 {
-		return c.finishDeletions(g.topic.Name)
+	if isNew {
+		return c.finishDeletions(first.Topic)
 	}
-	return c.removeUndone(g.topic.Name)
+	return c.removeUndone(first.Topic)
 }
 
 // removeUndone removes the directories of the partitions that undo has taken from a topic, or from all topics if

@@ -296,8 +296,8 @@ func (t *target) keepDropped(ch *datadir.Change) error {
 	return nil
 }
 
-// stepsTo returns the changes that lead from one manifest to another. The last one has all that
-// neither adds nor removes partitions.
+// stepsTo returns the changes that lead from one manifest to another. Each of them writes the whole manifest, so one
+// change adds all partitions. The last one has all that neither adds nor removes partitions.
 func stepsTo(from, to *datadir.Manifest) (steps []*datadir.Change) {
 	had := map[string]int32{}
 	for _, t := range from.Topics {
@@ -307,10 +307,9 @@ func stepsTo(from, to *datadir.Manifest) (steps []*datadir.Change) {
 			steps = append(steps, &datadir.Change{Drop: t.Name})
 		}
 	}
-	for _, t := range to.Topics {
-		if had[t.Name] < t.Partitions {
-			steps = append(steps, &datadir.Change{Topics: []datadir.Topic{t}})
-		}
+	grown := slices.DeleteFunc(slices.Clone(to.Topics), func(t datadir.Topic) bool { return had[t.Name] == t.Partitions })
+	if len(grown) > 0 {
+		steps = append(steps, &datadir.Change{Topics: grown})
 	}
 	last := &datadir.Change{Topics: slices.Clone(to.Topics), IDs: to.IDs, Properties: map[string]string{}}
 	for name := range from.Properties {

@@ -11,7 +11,7 @@ import (
 // In a cluster it is an entry, and every node applies it to the same manifest.
 type Change struct {
 	// Topics are added, or replace those of the same name. One that is new or has more partitions
-	// comes alone.
+	// comes alone in an entry. A copy has all such topics in one change, with nothing else.
 	Topics     []Topic
 	Drop       string            // the topic that is deleted; it comes alone
 	Properties map[string]string // "" removes one
