@@ -165,6 +165,9 @@ func (s *Store) openGroups(o Options) {
 		Now: s.now, Ago: s.clock.Ago, MayUseReserve: s.catalog.HoldsHalfOfReserve, Scan: o.ReadOnly,
 	}, s.catalog.StateLogs(topic.ConsumerOffsets))
 	s.groups = &Groups{store: s, offsets: offsets, readers: map[subscription]int{}}
+	if !o.ReadOnly && !s.follows {
+		s.groups.earlyReaders = map[subscription]bool{}
+	}
 	s.openShares(o)
 }
 

@@ -31,6 +31,9 @@ type Groups struct {
 
 	mu      sync.Mutex           // leaf
 	readers map[subscription]int // open ones
+	// earlyReaders also has the closed ones, until the store's first search for expired offsets. It is nil afterwards,
+	// and in a store that makes no such search.
+	earlyReaders map[subscription]bool
 }
 
 // subscription is a topic with an open reader of a group.
@@ -338,6 +341,21 @@ func (g *Groups) Expire(ctx context.Context) (int, error) {
 	return g.offsets.Expire(ctx, offsets.ExpireOptions{Reads: g.reads})
 }
 
+// expireUnread is Expire for the store's task. Its first run may be in Close, when a program has closed the readers
+// that it uses in every run. So those count as open.
+func (g *Groups) expireUnread(ctx context.Context) error {
+	g.mu.Lock()
+	early := g.earlyReaders
+	g.earlyReaders = nil
+	g.mu.Unlock()
+	if err := g.closed(); err != nil {
+		return err
+	}
+	reads := func(group, topic string) bool { return early[subscription{group, topic}] || g.reads(group, topic) }
+	_, err := g.offsets.Expire(ctx, offsets.ExpireOptions{Reads: reads})
+	return err
+}
+
 // published is what a commit has appended.
 type published = offsets.Published
 
@@ -485,6 +503,9 @@ func (g *Groups) count(group, topic string, more int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	of := subscription{group, topic}
+	if g.earlyReaders != nil {
+		g.earlyReaders[of] = true
+	}
 	if g.readers[of] += more; g.readers[of] == 0 {
 		delete(g.readers, of)
 	}

@@ -391,6 +391,9 @@ func (l *Log) applyLocked(h *batch.Header, m *batch.Marker, data []byte, now int
 	s.Publish(size)
 	l.front.Publish(h.NextOffset(), firstUndecided(l.table), completed)
 	l.metrics.appendedBytes.Add(size)
+	if !l.metrics.hasNewRecords.Load() && !h.IsControl() {
+		l.metrics.hasNewRecords.Store(true)
+	}
 	if crosses(pos, size, wal.PieceBytesMin) && l.journal() == nil {
 		l.notePiecesLocked(pos, size)
 	}

@@ -14,6 +14,9 @@ import (
 // and unlocks the directory. Only a program that keeps the points itself needs the returned ones. Waiting
 // calls, and a second Close, get ErrClosed.
 //
+// If a log from Open had records, got more, and is closed before its first check of retention, Close makes that check.
+// It takes at most five seconds, and at most half of the time that ctx has left.
+//
 // On a full disk, Close leaves out the files that do not fit, and the next recovery rebuilds them. That is no error,
 // unless the program keeps the points itself. It then gets ErrNoSpace, and must not set Options.Clean next time.
 //
@@ -24,6 +27,7 @@ func (l *Log) Close(ctx context.Context) (Points, error) {
 		if l.o.Owned {
 			return l.Points(), ErrOwned
 		}
+		l.alone.upkeep.finish(ctx)
 		return l.shut(ctx)
 	})
 }

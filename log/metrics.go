@@ -48,6 +48,7 @@ type Metrics struct {
 // counters has the counts since the log was opened.
 type counters struct {
 	checkpointedBytes atomic.Int64 // appendedBytes when the last checkpoint began
+	hasNewRecords     atomic.Bool  // a batch was appended that is no marker
 
 	appendedBytes, duplicates            atomic.Int64
 	reads, readBytes                     atomic.Int64
@@ -62,6 +63,9 @@ type counters struct {
 // AppendedBytes returns the number of bytes appended since the log was opened. It takes
 // no lock.
 func (l *Log) AppendedBytes() int64 { return l.metrics.appendedBytes.Load() }
+
+// HasNewRecords reports whether anything but markers was appended since the log was opened. It takes no lock.
+func (h held) HasNewRecords() bool { return h.log.metrics.hasNewRecords.Load() }
 
 // Metrics returns the current metrics. It holds the append lock briefly.
 func (l *Log) Metrics() Metrics {

@@ -86,7 +86,8 @@ func open(dir string, o Options) (*Log, error) {
 		return nil, errors.Join(err, l.abandon())
 	}
 	if !o.Workers.isManual() {
-		go newUpkeep(l).run(background)
+		l.alone.upkeep = newUpkeep(l)
+		go l.alone.upkeep.run(background)
 	}
 	return l, nil
 }

@@ -32,6 +32,7 @@ type standalone struct {
 	points       *logdir.PointsFile // nil if the caller keeps the points
 	isReplicated bool               // Options.Replicated
 	stop         func()             // ends the goroutines that Open has started; may be nil
+	upkeep       *upkeep            // nil unless Open has started it; it needs no mutex
 
 	taken *logdir.Lock // lock, also after its release; it is set before the log is opened, and needs no mutex
 

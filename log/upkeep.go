@@ -3,17 +3,20 @@ package log
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/work"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// upkeep does the periodic work of a log from Open, which a store does for its partitions. Only its goroutine
-// uses it.
+// upkeep does the periodic work of a log from Open, which a store does for its partitions. It has a goroutine.
 type upkeep struct {
 	log *Log
+	// isOverdue is set if earlier runs have left records, and this one has not applied retention yet.
+	isOverdue atomic.Bool
 
-	// The time and Log.AppendedBytes at the start of the last round.
+	// The time and Log.AppendedBytes at the start of the last round. Only the goroutine uses them.
 	lastRound time.Time
 	lastBytes int64
 }
@@ -28,7 +31,11 @@ const (
 	upkeepTickIdle = time.Second
 )
 
-func newUpkeep(l *Log) *upkeep { return &upkeep{log: l, lastRound: time.Now()} }
+func newUpkeep(l *Log) *upkeep {
+	u := &upkeep{log: l, lastRound: time.Now()}
+	u.isOverdue.Store(l.front.LogEnd() > 0)
+	return u
+}
 
 // run works until ctx ends, which it does when the log is closed.
 func (u *upkeep) run(ctx context.Context) {
@@ -67,9 +74,21 @@ func (u *upkeep) round(ctx context.Context) {
 		return
 	}
 	u.report(ctx, "checkpoint", l.checkpointTo(ctx, func(Points) {}))
-	_, err := l.Retain(ctx)
-	u.report(ctx, "retention", err)
+	u.retain(ctx)
 	l.ExpireProducers()
+}
+
+func (u *upkeep) retain(ctx context.Context) {
+	_, err := u.log.Retain(ctx)
+	u.report(ctx, "retention", err)
+	u.isOverdue.Store(false)
+}
+
+// finish applies retention before Close, if the run has appended records and was too short for a round. u may be nil.
+func (u *upkeep) finish(ctx context.Context) {
+	if u != nil && u.log.metrics.hasNewRecords.Load() && u.isOverdue.Swap(false) {
+		work.Briefly(ctx, u.retain)
+	}
 }
 
 // report emits an event for an error, unless the log is being closed or has reported its failure already.

@@ -10,23 +10,8 @@ import (
 // expiryInterval is the interval between searches for unused ids.
 const expiryInterval = time.Hour
 
-// expiryDelay is the time from startup to the first search. If that were a whole interval, no id would expire in a
-// program that restarts more often.
-const expiryDelay = time.Minute
-
-// scheduleFirstExpiry makes the first search due after expiryDelay, or after the interval if that is shorter.
-func (c *Coordinator) scheduleFirstExpiry() {
-	early := max(min(expiryInterval, c.o.Expiration)-expiryDelay, 0)
-	c.expiredAt.Store(c.o.Clock.Lived() - early.Milliseconds())
-}
-
 // forgetExpired removes the transactional ids that were not used for Options.Expiration.
 func (c *Coordinator) forgetExpired(ctx context.Context) {
-	lived := c.o.Clock.Lived()
-	if lived-c.expiredAt.Load() < min(expiryInterval, c.o.Expiration).Milliseconds() {
-		return
-	}
-	c.expiredAt.Store(lived)
 	since := c.o.Clock.Ago(c.o.Expiration)
 	ids := make([][]string, len(c.states))
 	c.each(func(e *entry) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/work"
 	"github.com/oncelog/oncelog/internal/partition/quorum"
@@ -15,17 +16,20 @@ import (
 // of each id is current. Trimming writes the current records of the oldest part again and
 // moves the log start. Otherwise opening would take longer with every transaction.
 
-// declareTasks returns the background work that is separate from loop. Trimming waits for the disk, which
+// declareTasks returns the background work that is separate from loop. It waits for the disk, which
 // would delay timeouts there.
 func (c *Coordinator) declareTasks() work.Tasks {
-	trim := &work.Task{Name: "trim the transaction log", Interval: c.o.AbortInterval, Run: c.trimAll}
+	always := func() bool { return true }
+	expire := &work.Task{Name: "remove unused ids", Interval: min(expiryInterval, max(c.o.Expiration, time.Second)), OnlyIfDue: true,
+		IsOverdue: always, Run: work.Infallible(c.forgetExpired)}
+	trim := &work.Task{Name: "trim the transaction log", Interval: c.o.AbortInterval, IsOverdue: always, Run: c.trimAll}
 	isEnd := func(err error) bool { return errors.Is(err, log.ErrClosed) || errors.Is(err, quorum.ErrNotLeader) }
 	report := func(_ string, err error) {
 		if err != nil {
 			c.o.Events(Event{Kind: EventPruningFailed, Err: err})
 		}
 	}
-	return work.Owner{Now: c.o.Now, IsEnd: isEnd, Report: report}.Own(trim)
+	return work.Owner{Now: c.o.Now, IsEnd: isEnd, Report: report}.Own(expire, trim)
 }
 
 // trimAll trims the partitions of the transaction log that have grown too long. It continues after an error,

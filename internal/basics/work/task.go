@@ -23,6 +23,9 @@ type Task struct {
 	Interval time.Duration
 	// AtOnce makes the first run begin without that wait.
 	AtOnce bool
+	// IsOverdue reports whether earlier runs of the program may have left work, so that the first run must not wait
+	// for Interval; see overdue.go. It may be nil, and must be nil for a task that is woken.
+	IsOverdue func() bool
 	// OnWake makes the goroutine sleep until Wake is called. It then collects further calls for Interval,
 	// before it runs the task.
 	OnWake bool
@@ -43,7 +46,8 @@ type Task struct {
 	owner Owner
 	woken chan struct{} // has a token after Wake
 
-	started atomic.Bool // The task has a goroutine.
+	started  atomic.Bool               // The task has a goroutine.
+	firstRun atomic.Pointer[time.Time] // when it began, by the machine's clock; nil until then
 
 	running *wait.Turn // held during a run
 	// Guarded by running.
@@ -156,6 +160,7 @@ func (t *Task) loop(ctx context.Context) {
 	if t.AtOnce {
 		pause = 0
 	}
+	pause = t.awaitOverdue(ctx, pause)
 	for t.await(ctx, pause) && t.Lock(ctx) == nil {
 		pause, _ = t.runLocked(ctx, t.Run) // It has reported the error.
 		t.Unlock()
@@ -245,7 +250,7 @@ func (t *Task) takeDueLocked() bool {
 	}
 	now := t.owner.Now()
 	passed := now.Sub(t.lastRun).Abs() // A clock that was set back must not suspend the task.
-	if !woken && passed < t.Interval {
+	if !woken && passed < t.Interval && !t.isDueEarly(passed) {
 		return false
 	}
 	t.lastRun = now
@@ -254,6 +259,9 @@ func (t *Task) takeDueLocked() bool {
 
 // runLocked calls run, records its result, and returns the pause that follows.
 func (t *Task) runLocked(ctx context.Context, run func(context.Context) error) (pause time.Duration, err error) {
+	if t.firstRun.Load() == nil {
+		t.firstRun.Store(new(time.Now()))
+	}
 	err = run(ctx)
 	counts := t.note(ctx, err)
 	if counts && t.Pause != nil {

@@ -24,7 +24,7 @@
 //	growth          grow.go           one change that creates partitions
 //	backup          backup.go         one call of Snapshot
 //	shutdown        close.go          the first call of Close
-//	maintenance     maintain.go       checkpoints, retention and the expiry of producers
+//	maintenance     maintain.go       timed checkpoints and the expiry of producers
 //	backing         backing.go        the journal and the mapped file
 //	journalSpace    journal.go        frees the journal, and writes the rescue file
 //	Member          member.go         the role of a cluster node, and its commits

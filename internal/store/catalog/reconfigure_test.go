@@ -15,11 +15,11 @@ func TestReconfigure_HoldsRetention(t *testing.T) {
 		mustCreate(t, c, name, TopicConfig{Cleanup: CleanupDelete, RetentionBytes: 1, RetentionAge: time.Millisecond})
 		mustAppend(t, c, at(name, 0), "old")
 	}
-	(&maintenance{c: c}).retain()
+	c.retain(t.Context())
 	if err := c.Reconfigure(t.Context(), Reconfiguration{Topics: map[string]TopicConfig{"raised": {Cleanup: CleanupDelete}}, Applied: func() {}}); err != nil {
 		t.Fatal(err)
 	}
-	(&maintenance{c: c}).retain()
+	c.retain(t.Context())
 	if raised, short := values(t, c, at("raised", 0)), values(t, c, at("short", 0)); len(raised) != 1 || len(short) != 0 {
 		t.Errorf("the topics have %q and %q", raised, short)
 	}

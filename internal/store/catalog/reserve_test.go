@@ -69,12 +69,12 @@ func TestFullDevice_WhatFreesItWorks(t *testing.T) {
 			},
 			"retention": func(c *Catalog) error {
 				err := c.AlterTopic(t.Context(), "b", TopicConfig{SegmentBytes: 64 << 10, Cleanup: CleanupDelete, RetentionBytes: 1})
-				(&maintenance{c: c}).retain()
+				c.retain(t.Context())
 				return err
 			},
 			"retention of all records": func(c *Catalog) error {
 				err := c.AlterTopic(t.Context(), "b", TopicConfig{SegmentBytes: 64 << 10, Cleanup: CleanupDelete, RetentionAge: time.Millisecond})
-				(&maintenance{c: c}).retain()
+				c.retain(t.Context())
 				return err
 			},
 		} {

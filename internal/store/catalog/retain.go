@@ -39,17 +39,23 @@ func (c *Catalog) DeleteRecords(ctx context.Context, logs []*log.Log, offsets []
 
 // retain applies retention to all partitions, and tries pending deletions again. A follower only removes
 // segments that were kept for a copy.
-func (m *maintenance) retain() {
-	c := m.c
+func (c *Catalog) retain(ctx context.Context) {
 	if c.o.retentionHeld() {
 		return
 	}
+	ctx, cancel := c.untilClose(ctx)
+	defer cancel()
 	list := c.serving()
+	var errs []error
 	if c.member.follows() {
-		c.reportRetention(list, hook.SweepAll(c.background, logsOf(list), false, c.o.each))
+		errs = hook.SweepAll(ctx, logsOf(list), false, c.o.each)
 	} else {
-		c.reportRetention(list, hook.RetainAll(c.background, logsOf(list), c.o.each))
+		errs = hook.RetainAll(ctx, logsOf(list), c.o.each)
 	}
+	if ctx.Err() != nil { // The next run does the rest, and meets a lasting fault again.
+		return
+	}
+	c.reportRetention(list, errs)
 	// TryLock, because Close waits for this task with changeMu held.
 	if !c.changeMu.TryLock() {
 		return

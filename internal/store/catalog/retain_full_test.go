@@ -31,7 +31,7 @@ func TestFullDevice_RetentionOfManyPartitions(t *testing.T) {
 			mem.SetCapacity(mem.Used())
 			for c.reserve.GiveUp() {
 			}
-			(&maintenance{c: c}).retain()
+			c.retain(t.Context())
 			kept := 0
 			for _, p := range c.serving() {
 				if p.log.Frontiers().LogStart == 0 {

@@ -380,7 +380,7 @@ func TestSnapshot_DeletedMeanwhile(t *testing.T) {
 		if _, err := c.Partition(snapshotTopics[0]); err != nil {
 			t.Fatal(err)
 		}
-		(&maintenance{c: c}).retain()
+		c.retain(t.Context())
 		if exists(mem, fmt.Sprintf("fsync-0/%020d.log", 0)) {
 			t.Error("the segments below the log start stay when the copy is done")
 		}

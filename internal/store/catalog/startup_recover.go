@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/basics/work"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/leaderepoch"
 	"github.com/oncelog/oncelog/internal/partition/topic"
@@ -90,6 +91,7 @@ func (s *startup) recover() error {
 	c.reserve.Regain()
 	c.deferred.catchUp(func(l *log.Log) bool { return !own(l).Behind() })
 	c.deferred.update()
+	c.tasks.mayBeOverdue = len(s.members) > 0 && c.o.RetentionInterval <= work.OverdueIntervalMax
 	err := errors.Join(c.boot.update(c.manifest), c.member.start())
 	if c.member == nil { // A node still has to apply its Raft log, which cannot use the reserve.
 		c.reserve.keep()

@@ -20,6 +20,8 @@ type tasks struct {
 
 	// The tasks of upkeep that other parts wake.
 	sweep, deferred *work.Task
+
+	mayBeOverdue bool // earlier runs have left partitions, and the options do not turn retention off
 }
 
 // declareTasks sets c.tasks. To add background work to the catalog, add a task here.
@@ -36,8 +38,8 @@ func (c *Catalog) declareTasks() {
 		t.deferred,
 	)
 	t.removal = c.Own(
-		&work.Task{Name: "retention", Interval: c.o.RetentionInterval, OnlyIfDue: true, Run: work.Infallible(func(context.Context) { m.retain() })},
-		&work.Task{Name: "compaction", Interval: c.cleaner.Interval(), Run: work.Infallible(c.CompactDue)},
+		&work.Task{Name: "retention", Interval: c.o.RetentionInterval, OnlyIfDue: true, IsOverdue: c.IsRemovalOverdue, Run: work.Infallible(c.retain)},
+		&work.Task{Name: "compaction", Interval: c.cleaner.Interval(), IsOverdue: c.IsRemovalOverdue, Run: work.Infallible(c.CompactDue)},
 	)
 	t.removal = append(t.removal, c.eraser.tasks...)
 }
@@ -78,6 +80,28 @@ func (c *Catalog) Clean(ctx context.Context) {
 		c.tasks.removal.RunDue(ctx)
 	}
 }
+
+// IsRemovalOverdue is work.Task.IsOverdue for work that removes what a program could still read. Only a run that has
+// appended records to a topic of the program does such work early. So a program can open an old store to read it, or to
+// change its retention.
+func (c *Catalog) IsRemovalOverdue() bool {
+	return c.isOverdue(func(p *partition) bool { return !p.Internal() })
+}
+
+// IsPruningOverdue is work.Task.IsOverdue for work that removes only superseded records of state topics.
+func (c *Catalog) IsPruningOverdue() bool {
+	return c.isOverdue((*partition).Internal) || c.IsRemovalOverdue()
+}
+
+// isOverdue reports whether work may be overdue, and this run has appended records to one of the chosen partitions.
+func (c *Catalog) isOverdue(chosen func(*partition) bool) bool {
+	return c.tasks.mayBeOverdue && slices.ContainsFunc(c.inOrder(), func(p *partition) bool {
+		return p.log != nil && own(p.log).HasNewRecords() && chosen(p)
+	})
+}
+
+// Finish runs retention and compaction if they are overdue, until ctx ends. Call it before Close.
+func (c *Catalog) Finish(ctx context.Context) { c.tasks.removal.Finish(ctx) }
 
 // help takes the steps that an append may be waiting for. It calls their functions and not the tasks, because
 // the append may itself belong to a run of a task.
