@@ -89,7 +89,7 @@ type Options struct {
 	RecoveryParallelism int
 	// OpenSegmentsMax is the number of sealed segments that stay open. Each needs up to four file
 	// descriptors and mappings. The default is 1024, or a quarter of the limit on open files if that
-	// is less.
+	// is less. A segment is also closed after one to two minutes without a reader.
 	OpenSegmentsMax int
 	// CheckpointInterval is the longest time between an append and the next checkpoint. It limits
 	// the work of a recovery. All partitions that were written get their checkpoint together, once in

@@ -285,6 +285,11 @@ func (h *heldSnapshot) isReady(synced int64) bool {
 // indexLagMax, since recovery reads these anyway.
 const replayBytesMax = 1 << 20
 
+// IsCheckpointDue reports whether the log needs a checkpoint even without new appends. lived is the result of Clock.Lived.
+func (h held) IsCheckpointDue(lived int64) bool {
+	return h.log.isLagOld() || h.log.needsIdleTimes(lived)
+}
+
 // isSnapshotDue reports whether the next checkpoint of l should write a snapshot. isOld is the result
 // of isLagOld. The caller must hold appendMu.
 func (l *Log) isSnapshotDue(isOld bool) bool {

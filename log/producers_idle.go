@@ -88,13 +88,9 @@ func (l *Log) removeIdleTimes() error {
 	return nil
 }
 
-// AreIdleTimesDue reports whether the log needs a checkpoint to save the idle times of its producers, or because
-// its lag is old. lived is the result of Clock.Lived.
-func (h held) AreIdleTimesDue(lived int64) bool {
-	l := h.log
-	if l.isLagOld() {
-		return true
-	}
+// needsIdleTimes reports whether the log needs a checkpoint to save the idle times of its producers. lived is the
+// result of Clock.Lived.
+func (l *Log) needsIdleTimes(lived int64) bool {
 	lived -= l.idle.loadedLived
 	if !l.areIdleTimesDue(lived) {
 		return false
