@@ -238,3 +238,31 @@ func TestTier_FoundAndDetach(t *testing.T) {
 		wantHistory(s, 0, 41)
 	})
 }
+
+func TestTier_BackupHasItsOwnHistory(t *testing.T) {
+	for name, backUp := range map[string]func(n *node) error{
+		"running": func(n *node) error {
+			return from(n, func(p Peer) error { return Backup(ctx, p, "backup", oncelog.Options{FS: n.mem, Manual: true}) })
+		},
+		"stopped": func(n *node) error {
+			check(n.Close(ctx))
+			return n.lock().Backup(ctx, "backup", func(d *Dir) error { return must(d.Open(nil)).Detach(ctx, 9) })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runTiered(t, 2, func(c *tieredCluster) {
+				leader, _ := c.leadTiered()
+				n := c.nodes[1].catchUp()
+				check(backUp(n))
+				o := n.options
+				o.Events = func(e oncelog.Event) { want(e.Kind != oncelog.EventTierForked, "the backup reports: %v", e) }
+				trial := must(oncelog.Open("backup", o))
+				check(trial.SyncTier(ctx))
+				id := trial.Metrics().Tier.Store
+				want(id != leader.Metrics().Tier.Store, "the backup writes as its cluster, %s", id)
+				wantHistory(trial, 0, 41)
+				check(trial.Close(ctx))
+			})
+		})
+	}
+}

@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/store/kraft"
+	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -51,7 +52,12 @@ var ErrSnapshotTarget = errors.New("catalog: no place for a snapshot")
 // locked directory partial.
 func WriteCopy(fsys vfs.FS, dir string, write func(partial string, lock *datadir.Lock) error) error {
 	d := &backupDir{fs: fsys, mode: 0o755, member: true}
-	return d.create("a node", dir, func() error { return write(d.partial, d.lock) })
+	return d.create("a node", dir, func() error {
+		if err := write(d.partial, d.lock); err != nil {
+			return err
+		}
+		return d.beginHistory()
+	})
 }
 
 // CopyMember makes a new directory as Snapshot does, from the files of a locked member at rest. It copies them as
@@ -62,8 +68,24 @@ func CopyMember(ctx context.Context, fsys vfs.FS, from, to string, detach func(p
 		if err := copyMemberFiles(ctx, fsys, from, d.partial); err != nil {
 			return err
 		}
-		return detach(d.partial, d.lock)
+		if err := detach(d.partial, d.lock); err != nil {
+			return err
+		}
+		return d.beginHistory()
 	})
+}
+
+// beginHistory gives the detached copy of a member a history of its own in the bucket, as a snapshot has. With the
+// history of its cluster, the copy would take the later restore points of that cluster for a loss of its own.
+func (d *backupDir) beginHistory() error {
+	shared, err := datadir.ReadManifest(d.fs, d.partial)
+	if err != nil {
+		return err
+	}
+	if shared.Properties[tier.Property] == "" {
+		return nil
+	}
+	return tier.ForCopy(shared).Write(d.fs, d.partial)
 }
 
 // copyMemberFiles copies the manifest last, because the copy counts as incomplete until then.
