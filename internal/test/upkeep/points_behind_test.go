@@ -82,6 +82,9 @@ func TestWrite_AfterASnapshotNamesThePointAndHasNoSuccessor(t *testing.T) {
 	if len(*forks) != 1 || !errors.Is((*forks)[0], tier.ErrBehind) || !strings.Contains((*forks)[0].Error(), newest) {
 		t.Errorf("the warnings are %v", *forks)
 	}
+	if text := fmt.Sprint(*forks); strings.Contains(text, "delete") || strings.Contains(text, "--forget") {
+		t.Errorf("the warning points to the deletion of a store that may be running: %s", text)
+	}
 	if got := s.chosen(); got != "" {
 		t.Errorf("a restore takes %s without asking", got)
 	}

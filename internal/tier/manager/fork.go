@@ -25,15 +25,18 @@ func (s standing) forks(o *tier.Owner, claims []tier.Claim) error {
 	if s.behind == o.Identity.String() || s.behind == datadir.AnyHistory {
 		return fmt.Errorf("%w: it has given up records, as a repair does", tier.ErrBehind)
 	}
-	for _, c := range claims {
-		if !slices.Contains(o.Tokens, c.Token) || c.Progress > s.end {
-			return fmt.Errorf("%w: its disk was set back, or a copy of it has used the bucket", tier.ErrBehind)
-		}
-	}
-	if o.Claimed && len(claims) == 0 {
+	isLater := func(c tier.Claim) bool { return !slices.Contains(o.Tokens, c.Token) || c.Progress > s.end }
+	hasLater := slices.ContainsFunc(claims, isLater)
+	moved := s.moved(o)
+	switch {
+	case hasLater && moved != nil:
+		return fmt.Errorf("%w: %w, and the original has used the bucket since", tier.ErrBehind, moved)
+	case hasLater:
+		return fmt.Errorf("%w: its disk was set back, or a copy of it has used the bucket", tier.ErrBehind)
+	case o.Claimed && len(claims) == 0:
 		return fmt.Errorf("the claim of the history %v is gone from the bucket", o.History)
 	}
-	return s.moved(o)
+	return moved
 }
 
 // moved is the part of forks that needs no claims.
@@ -47,19 +50,15 @@ func (s standing) moved(o *tier.Owner) error {
 	return nil
 }
 
-// fork gives the store a new history. No store expires the restore points of the old one.
+// fork gives the store a new history. It expires no restore points of the old one. The event never advises deleting
+// that history, because this store may be a copy whose original still runs, whatever the reason is.
 func (m *Manager) fork(ctx context.Context, id tier.Identity, reason error) (tier.Identity, error) {
 	m.owner.valid.Store(nil)
 	if errors.Is(reason, tier.ErrBehind) {
 		if err := m.o.Store.SetProperty(ctx, datadir.BehindProperty, id.String()); err != nil {
 			return id, err
 		}
-	}
-	if points := m.points.Load(); points != nil {
-		if newest := (*points).Newest(ctx, m.bucket, id.History); newest != "" {
-			reason = fmt.Errorf("%w. The restore points of %v, up to %s, stay until you delete that store with 'oncelog restore --forget'. "+
-				"To get records from one of them, restore it into another directory", reason, id.History, newest)
-		}
+		reason = m.withNewestPoint(ctx, id.History, reason)
 	}
 	id.History = tier.NewID()
 	err := m.o.Store.SetProperty(ctx, tier.Property, id.String())
@@ -67,6 +66,20 @@ func (m *Manager) fork(ctx context.Context, id tier.Identity, reason error) (tie
 		m.o.Store.Report(storage.Event{Kind: storage.EventTierForked, File: id.History.String(), Err: reason})
 	}
 	return id, err
+}
+
+// withNewestPoint adds to the reason of a fork where the records are that the store may lack.
+func (m *Manager) withNewestPoint(ctx context.Context, history tier.ID, reason error) error {
+	points := m.points.Load()
+	if points == nil {
+		return reason
+	}
+	newest := (*points).Newest(ctx, m.bucket, history)
+	if newest == "" {
+		return reason
+	}
+	return fmt.Errorf("%w. This store leaves the restore points of %v, up to %s, in the bucket. "+
+		"If you miss records, restore one of them into another directory", reason, history, newest)
 }
 
 // leave forks unless the store has left a history already. Its claim there stays, and keeps what the points need.

@@ -106,8 +106,8 @@ What it does with --tier:
   The lost marker of a transaction with uploaded records
       is written again, with the outcome that the bucket shows.
   The table of segments in __oncelog_tier
-      is rebuilt from the objects. The store may then continue under a new id,
-      and 'oncelog restore --forget' deletes the old one from the bucket.
+      is rebuilt from the objects. The store may then continue under a new id.
+      The old one stays in the bucket, because its store may still be running.
 
 Exit status: 0 nothing is damaged, or all is repaired except for downloads that
 need --tier, 1 there is damage (without --apply), some of it cannot be repaired,
