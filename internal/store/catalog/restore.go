@@ -66,8 +66,9 @@ func (r *Restoration) prepare(dir string) error {
 	}
 	var errs errorList
 	write := func(name string, content []byte) { errs.add(vfs.WriteTemp(r.FS, filepath.Join(dir, name), content)) }
+	checkpoints := &datadir.Checkpoints{FS: r.FS, Dir: dir}
+	errs.add(checkpoints.MarkCleanerBegun()) // Every release that writes restore points compacts topics.
 	if len(cleaned) > 0 {
-		write(datadir.CleanerMarkFile, nil)
 		write(checkpoint.CleanerFile, checkpoint.AppendOffsets(nil, cleaned))
 	}
 	if r.Meta != nil {

@@ -472,3 +472,15 @@ func TestWrite_FailingAttemptsDoNotFillTheBucket(t *testing.T) {
 	s.after(time.Minute)
 	s.checkRestores()
 }
+
+func TestRestore_AnnouncesNoCompaction(t *testing.T) {
+	s := newSite(t, true, oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact})
+	s.append(orders, []byte("value"))
+	s.after(time.Minute)
+	s.options.Events = func(e oncelog.Event) {
+		if e.Kind == oncelog.EventCompactionBegins {
+			t.Errorf("the restored store reports: %v", e)
+		}
+	}
+	s.checkRestores()
+}
