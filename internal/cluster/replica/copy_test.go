@@ -442,3 +442,14 @@ func TestBackup(t *testing.T) {
 		wantEqual(must(oncelog.Open("volume", o)), c.nodes[1].catchUp().store())
 	})
 }
+
+func TestBackup_AnnouncesNoCompaction(t *testing.T) {
+	run(t, 2, func(c *cluster) {
+		s, _ := c.nodes[0].lead()
+		check(s.CreateTopic(ctx, "settings", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
+		o := oncelog.Options{FS: vfs.NewMem(), Manual: true}
+		check(from(c.nodes[0], func(p Peer) error { return Backup(ctx, p, "backup", o) }))
+		o.Events = func(e oncelog.Event) { want(e.Kind != oncelog.EventCompactionBegins, "the backup reports: %v", e) }
+		check(must(oncelog.Open("backup", o)).Close(ctx))
+	})
+}

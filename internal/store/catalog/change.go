@@ -258,6 +258,7 @@ func (c *Catalog) enact(ctx context.Context, ch *datadir.Change) error {
 }
 
 func (c *Catalog) apply(ctx context.Context, ch *datadir.Change) error {
+	defer c.compaction.markChosen(ch)
 	if ch.Drop != "" {
 		return c.drop(ch)
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/partition/cleaner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
@@ -21,6 +23,7 @@ type compaction struct {
 	registry    *registry
 	store       compactionStore
 	checkpoints *datadir.Checkpoints // set when startup has read them
+	announced   atomic.Bool          // startup has called AnnounceCompaction
 }
 
 // compactionStore is what compaction needs of its catalog.
@@ -55,10 +58,10 @@ func (k *compaction) policy(name string) (p cleaner.Policy, not string) {
 }
 
 // topics returns the topics that may be compacted, in order.
-func (k *compaction) topics() []string {
-	return k.registry.namesOf(func(t datadir.Topic) bool {
-		return t.Config != nil && t.Config.Cleanup&CleanupCompact != 0 && !(topic.Partition{Topic: t.Name}).Internal()
-	})
+func (k *compaction) topics() []string { return k.registry.namesOf(mayBeCompacted) }
+
+func mayBeCompacted(t datadir.Topic) bool {
+	return t.Config != nil && t.Config.Cleanup&CleanupCompact != 0 && !(topic.Partition{Topic: t.Name}).Internal()
 }
 
 func (k *compaction) Targets() (targets []cleaner.Target) {
@@ -117,10 +120,19 @@ func (k *compaction) mark() {
 	}
 }
 
+// markChosen is mark after a change of topics. A policy that was chosen after startup needs no announcement, however
+// soon the store is restarted or copied.
+func (k *compaction) markChosen(ch *datadir.Change) {
+	if k.announced.Load() && slices.ContainsFunc(ch.Topics, mayBeCompacted) {
+		k.mark()
+	}
+}
+
 // AnnounceCompaction reports the topics whose compaction begins, if the cleaner in the background has
 // never met one in this directory. Call it when the topics have their configuration.
 func (c *Catalog) AnnounceCompaction() {
 	k := c.compaction
+	defer k.announced.Store(true)
 	if c.o.ReadOnly || c.o.Compaction.Disabled || len(k.topics()) == 0 || c.checkpoints.CleanerHasBegun() {
 		return
 	}

@@ -59,6 +59,18 @@ func TestCrash_CompactedTopicHasNoGap(t *testing.T) {
 // TestOpen_KafkaDiedCompacting opens a compacted topic after Kafka died while it compacted it for
 // the first time: Kafka records that only at the end.
 func TestOpen_KafkaDiedCompacting(t *testing.T) {
+	t.Run("without the mark of oncelog's cleaner", func(t *testing.T) {
+		openAfterKafkaDied(t, func(mem *vfs.Mem) error { return mem.Remove("d/oncelog.cleaner") })
+	})
+	t.Run("with Kafka's meta.properties", func(t *testing.T) {
+		openAfterKafkaDied(t, func(mem *vfs.Mem) error {
+			return vfs.Replace(mem, "d/meta.properties", []byte("version=1\nnode.id=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qg\n"))
+		})
+	})
+}
+
+// openAfterKafkaDied calls showKafka to leave the evidence that Kafka has written the cleaner's checkpoint.
+func openAfterKafkaDied(t *testing.T, showKafka func(*vfs.Mem) error) {
 	mem := vfs.NewMem()
 	o := oncelog.Options{FS: mem}
 	s, err := oncelog.Open("d", o)
@@ -89,6 +101,9 @@ func TestOpen_KafkaDiedCompacting(t *testing.T) {
 		if err := vfs.Replace(mem, "d/"+name, []byte(content)); err != nil {
 			t.Fatal(err)
 		}
+	}
+	if err := showKafka(mem); err != nil {
+		t.Fatal(err)
 	}
 	if s, err = oncelog.Open("d", o); err != nil {
 		t.Fatal(err)

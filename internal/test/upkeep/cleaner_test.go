@@ -163,9 +163,18 @@ func TestCompact_SmallWritesBesideFlushes(t *testing.T) {
 	}
 }
 
-func TestOpen_AnnouncesOnce(t *testing.T) {
+func TestOpen_AnnouncesNoTopicThatWasCreatedWithACleaner(t *testing.T) {
 	r := newRig(t, oncelog.TopicConfig{}, direct)
+	r.restart()
+	if e := r.reported(oncelog.EventCompactionBegins); len(e) != 0 {
+		t.Fatalf("%v", e)
+	}
+}
+
+func TestOpen_AnnouncesOnce(t *testing.T) {
+	r := newRig(t, oncelog.TopicConfig{}, func(r *rig) { direct(r); r.options.Compaction.Disabled = true })
 	r.write(plain, "a=1")
+	r.options.Compaction.Disabled = false
 	r.restart()
 	r.restart()
 	if e := r.reported(oncelog.EventCompactionBegins); len(e) != 1 || e[0].File != tp.Topic {
