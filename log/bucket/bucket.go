@@ -1,8 +1,10 @@
 // Package bucket defines the object storage that holds the old segments and the restore points
 // of a store, and implements it on a directory. Package s3bucket implements it on S3.
 //
-// A store never puts two different contents under one name, and verifies all that it reads with
-// checksums of its own. A bucket therefore needs no conditional writes and no versions.
+// A store never puts two different contents under the name of a segment, a pack or a restore point.
+// It overwrites only its own claim, to record a clean stop or to renew the hold of a restore. It
+// verifies all that it reads with checksums of its own. A bucket therefore needs no conditional
+// writes and no versions.
 package bucket
 
 import (
@@ -55,7 +57,7 @@ var (
 	ErrNoBucket = errors.New("bucket: no such bucket")
 	// ErrDenied: the credentials are missing, wrong or expired, or do not allow the request.
 	ErrDenied = errors.New("bucket: access denied")
-	// ErrThrottled: the server asks for fewer requests.
+	// ErrThrottled: the server asks for fewer requests. A store repeats the request after more than a second.
 	ErrThrottled = errors.New("bucket: too many requests")
 	// ErrInvalidName: CheckName refuses the name.
 	ErrInvalidName = errors.New("bucket: invalid object name")

@@ -149,7 +149,8 @@ func (r *Reader) download(e *entry) (err error) {
 		if !errors.Is(err, object.ErrDamaged) {
 			tries, doublings = triesMax, min(r.failures.Add(1)-1, pauseDoublings)
 		}
-		if try >= tries || r.o.Manual || wait.Sleep(ctx, jittered(pauseLeast<<doublings)) != nil {
+		pause := object.PauseAfter(err, jittered(pauseLeast<<doublings))
+		if try >= tries || r.o.Manual || wait.Sleep(ctx, pause) != nil {
 			break
 		}
 	}

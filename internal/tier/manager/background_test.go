@@ -2,6 +2,7 @@ package manager_test
 
 import (
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -64,6 +65,36 @@ func TestBackground_RetriesBackOff(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		if n := s.bucket.Counts().Puts - before; n < 10 || n > 3*13 { // three attempts about once a minute
 			w.t.Errorf("%d puts in ten minutes", n)
+		}
+	})
+}
+
+// The mark of a stop overwrites the claim, which the last restore point has just put.
+func TestBackground_StopObeysOneWriteASecond(t *testing.T) {
+	inBackground(t, func(o *oncelog.TierOptions) { o.RestorePointInterval = time.Minute }, func(w *world, s *store) {
+		var written sync.Map
+		var refused, repeated atomic.Int64
+		s.bucket.SetFaults(func(r membucket.Request) membucket.Fault {
+			if r.Op != membucket.OpPut {
+				return membucket.Fault{}
+			}
+			last, found := written.Swap(r.Name, time.Now())
+			if found && time.Since(last.(time.Time)) <= time.Second {
+				refused.Add(1)
+				return membucket.Fault{Err: bucket.ErrThrottled}
+			}
+			if found {
+				repeated.Add(1)
+			}
+			return membucket.Fault{}
+		})
+		time.Sleep(90 * time.Second)
+		refused.Store(0)
+		repeated.Store(0)
+		s.fill(1)
+		s.close()
+		if refused.Load() != 1 || repeated.Load() != 1 {
+			w.t.Errorf("%d puts were refused and %d succeeded later, want one of each", refused.Load(), repeated.Load())
 		}
 	})
 }

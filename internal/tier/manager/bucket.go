@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/bandwidth"
 	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/tier/object"
 	"github.com/oncelog/oncelog/log/bucket"
 )
 
@@ -57,7 +58,10 @@ func (b *patientBucket) try(ctx context.Context, request func(context.Context, *
 		switch {
 		case err != nil && stalled:
 			return fmt.Errorf("%v: %w", b.inner, errStalled)
-		case err == nil || attempt >= b.attempts || isFinal(err) || wait.Sleep(ctx, pause+rand.N(pause)) != nil:
+		case err == nil || attempt >= b.attempts || isFinal(err):
+			return err
+		}
+		if wait.Sleep(ctx, object.PauseAfter(err, pause+rand.N(pause))) != nil {
 			return err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/tier/object"
 	"github.com/oncelog/oncelog/log/bucket"
 )
 
@@ -84,7 +85,7 @@ func persist(ctx context.Context, refusals int, request func(context.Context) er
 		if err == nil || refusals == 0 || try == requestTries || lasting(err) {
 			return err
 		}
-		if wait.Sleep(ctx, pause) != nil {
+		if wait.Sleep(ctx, object.PauseAfter(err, pause)) != nil {
 			return context.Cause(ctx)
 		}
 	}
