@@ -1,9 +1,12 @@
 package bench
 
 import (
+	"io/fs"
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/oncelog/oncelog/internal/basics/cgroup"
 )
 
 // preallocate sets the size of a file and allocates its blocks.
@@ -37,7 +40,9 @@ func warmMemory(bytes int64) error {
 	if err := unix.Sysinfo(&info); err != nil {
 		return err
 	}
-	if bytes = min(bytes, int64(info.Freeram)*int64(info.Unit)/4); bytes <= 0 {
+	free := int64(info.Freeram) * int64(info.Unit)
+	bytes = min(bytes, warmBytesMax(free, os.DirFS("/")))
+	if bytes <= 0 {
 		return nil
 	}
 	b, err := unix.Mmap(-1, 0, int(bytes), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
@@ -49,4 +54,13 @@ func warmMemory(bytes int64) error {
 		b[pos] = 1
 	}
 	return unix.Munmap(b)
+}
+
+// warmBytesMax returns how much memory PrepareRound may touch, given the free memory and the root directory of the
+// machine. A limit that cannot be read counts as none.
+func warmBytesMax(free int64, root fs.FS) int64 {
+	if limit, err := cgroup.MemoryLimit(root); err == nil && limit > 0 {
+		free = min(free, limit)
+	}
+	return free / 4
 }
