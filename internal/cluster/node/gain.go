@@ -16,6 +16,8 @@ const gainWindow = 15 * time.Second
 //
 // The backlog rises with what the leader commits, and falls with what the node receives. It rises between two
 // rounds even if the copy is fast enough, so the node compares the lowest backlog of consecutive windows.
+// A window in which nothing was written or nothing arrived shows no race between the two. The node may be creating
+// the topics of its copy, and slower producers would not help.
 type gain struct {
 	written int64 // bytes that the leaders have reported as committed
 
@@ -23,6 +25,8 @@ type gain struct {
 	windowAt       time.Time
 	lowest, before int64 // backlog in this window and in the one before, apart from a constant
 	losing         bool
+
+	writtenBefore, receivedBefore int64 // at windowAt
 }
 
 // countedStream counts the bytes of a copy as they arrive, because one answer can take longer than a window.
@@ -47,7 +51,7 @@ func (g *gain) hear(old, now *protocol.Greeting) {
 // update runs at each tick, with the bytes that the node has received in all copies.
 func (g *gain) update(now time.Time, copies, inSync bool, received int64) {
 	if now.Sub(g.copiedAt) > roundGap || (inSync && !copies) {
-		*g = gain{windowAt: now, lowest: math.MaxInt64, before: math.MaxInt64}
+		*g = gain{windowAt: now, lowest: math.MaxInt64, before: math.MaxInt64, receivedBefore: received}
 	}
 	if !copies {
 		return
@@ -55,7 +59,10 @@ func (g *gain) update(now time.Time, copies, inSync bool, received int64) {
 	g.copiedAt = now
 	g.lowest = min(g.lowest, g.written-received)
 	if now.Sub(g.windowAt) >= gainWindow {
-		g.losing = g.lowest >= g.before
+		isRace := g.written > g.writtenBefore && received > g.receivedBefore
+		g.losing = isRace && g.lowest >= g.before
+		g.writtenBefore = g.written
+		g.receivedBefore = received
 		g.windowAt = now
 		g.before, g.lowest = g.lowest, math.MaxInt64
 	}
