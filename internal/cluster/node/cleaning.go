@@ -1,9 +1,11 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
+	"time"
 
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/cluster/replica"
@@ -34,14 +36,33 @@ func (n *Node) settledElsewhere(ctx context.Context, key replica.PartitionKey) i
 		}
 		offset, err := n.askSettled(ctx, m, key)
 		if err != nil && ctx.Err() == nil {
-			text := fmt.Sprintf("node %d keeps the tombstones of compacted topics until node %d reports how far it has cleaned: %v", n.o.Node, m.Node, err)
-			n.inbox.post(func(l *loop) { l.warn(EventTombstonesKept, text) })
+			n.inbox.post(func(l *loop) { l.warnUnsettled(m, err) })
 		}
 		if lowest = min(lowest, offset); err != nil || lowest <= 0 {
 			return 0
 		}
 	}
 	return lowest
+}
+
+// restartMax is how long a node may be away before the others warn that it keeps them from removing tombstones.
+const restartMax = 10 * time.Minute
+
+// warnUnsettled reports that a member has not said how far it has cleaned, unless it may only be restarting.
+func (l *loop) warnUnsettled(m MemberStatus, err error) {
+	if !mayBeRestarting(m, l.started, l.now) {
+		l.warn(EventTombstonesKept, fmt.Sprintf("node %d can remove no tombstones from compacted topics until node %d reports how far it has cleaned: %v",
+			l.o.Node, m.Node, err))
+	}
+}
+
+// mayBeRestarting reports whether a member has not been away for long, or is back and does not serve yet. started is
+// when this node began to listen for it.
+func mayBeRestarting(m MemberStatus, started, now time.Time) bool {
+	if m.Alive {
+		return m.State != StateFollower && m.State != StateLeader
+	}
+	return now.Sub(cmp.Or(m.LastContact, started)) < restartMax
 }
 
 func (n *Node) askSettled(ctx context.Context, m MemberStatus, key replica.PartitionKey) (offset int64, err error) {
