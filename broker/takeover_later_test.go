@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -24,7 +25,7 @@ func said(t *testing.T, dir string, o broker.Options) string {
 	var text bytes.Buffer
 	o.Store.Logger = slog.New(slog.NewTextHandler(&text, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	stop(t, start(t, dir, o))
-	return text.String()
+	return regexp.MustCompile(`.*event="volatile file system".*\n`).ReplaceAllString(text.String(), "") // The directory may be on tmpfs.
 }
 
 // TestTakeOver_BackFromKafka: a topic gets what Kafka has changed meanwhile, and other topics keep

@@ -158,7 +158,7 @@ func (e *Event) whatOfStore() string {
 	case EventNoTail:
 		return "the file system" + e.file(" (%s)") + " does not support the mapped tail; appends at level os go straight into the segments"
 	case EventVolatile:
-		return "the data directory is lost with the machine or container" + e.file(": it lies on %s")
+		return "the data directory is lost with the machine or container" + e.file(", because it lies on %s") + "; to keep the data, put it on a disk or a volume"
 	case EventRunDropped:
 		return "the last write of the commit journal was torn and dropped; none of it was acknowledged"
 	case EventSetAside:

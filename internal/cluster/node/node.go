@@ -117,6 +117,7 @@ func Open(dir string, o Options) (*Node, error) {
 		n.abort()
 		return nil, errors.Join(fmt.Errorf("open %s: %w", dir, err), n.log.Close(), d.Close())
 	}
+	d.WarnVolatile()
 	o.Transport.Start(receiver{n})
 	n.tasks.start(func() { n.run(l) })
 	return n, nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/basics/clock"
+	"github.com/oncelog/oncelog/internal/partition/eventlog"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/store/kraft"
@@ -97,6 +98,20 @@ func (d *Dir) FS() vfs.FS { return d.fs }
 
 // Clock returns the clock by which data expires in the stores that Open returns.
 func (d *Dir) Clock() *clock.Clock { return d.clock }
+
+// WarnVolatile reports oncelog.EventVolatile if it applies. The stores that Open returns do not report it.
+func (d *Dir) WarnVolatile() {
+	e, isVolatile := catalog.Volatile(d.fs, d.path)
+	if !isVolatile {
+		return
+	}
+	if logger := d.options.Logger; logger != nil {
+		eventlog.Write(logger, e)
+	}
+	if report := d.options.Events; report != nil {
+		report(e)
+	}
+}
 
 // Close unlocks the directory.
 func (d *Dir) Close() error { return d.lock.Release() }

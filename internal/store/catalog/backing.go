@@ -139,8 +139,7 @@ func (b *backing) startJournal() error {
 }
 
 // mapFile creates the mapped file, as startJournal does the journal. On file systems whose
-// mappings do not survive the process, appends go directly to the segments. An event reports a
-// directory whose files do not survive the machine or container.
+// mappings do not survive the process, appends go directly to the segments.
 func (b *backing) mapFile() error {
 	if b.IsMapped() {
 		return nil
@@ -156,9 +155,6 @@ func (b *backing) mapFile() error {
 		b.NoMapping()
 		b.c.event(Event{Kind: storage.EventNoTail, File: place.Name})
 		return b.dropMappedFile()
-	}
-	if place.Kind == vfs.PlaceVolatile {
-		b.c.event(Event{Kind: storage.EventVolatile, File: place.Name})
 	}
 	s := b.c.manifest.InUse.Named()
 	return b.MapFile(s.Store, place.Boot, b.osPartitions(), !s.Mapped, func() error {

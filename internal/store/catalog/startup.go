@@ -126,6 +126,7 @@ func (s *startup) run() (err error) {
 	}
 	s.reportRefused()
 	s.warnReplicated()
+	c.warnVolatile()
 	if !c.o.Manual {
 		c.startTasks()
 	}

@@ -122,9 +122,13 @@ func (s *serving) run(ctx context.Context, stdout, stderr io.Writer) error {
 	s.options.Store.Logger, s.options.Store.Transactions.Events = logger, logTransactions(logger)
 	s.options.LogLevel = &s.log.level
 	var recovered atomic.Int64 // partitions
+	var volatile string        // set before start returns
 	s.options.Store.Events = func(e oncelog.Event) {
-		if e.Kind == oncelog.EventRecovered {
+		switch e.Kind {
+		case oncelog.EventRecovered:
 			recovered.Add(1)
+		case oncelog.EventVolatile:
+			volatile = e.File
 		}
 	}
 	admin, err := admin.Start(admin.Options{Address: s.admin, Logger: logger, LocalProfiles: s.localProfiles,
@@ -142,11 +146,6 @@ func (s *serving) run(ctx context.Context, stdout, stderr io.Writer) error {
 	admin.Serves(b, address, guarded)
 	if n := recovered.Load(); n > 0 {
 		logger.Warn("recovered after an unclean stop", "partitions", n)
-	}
-	volatile := s.volatileFileSystem(dir)
-	if volatile != "" {
-		logger.Warn("the data is lost with the machine or container: to keep it, put the directory on a disk or a volume",
-			"data", dir, "file_system", volatile)
 	}
 	s.limit.log(logger)
 	logger.Info("started", "version", ui.Version(), "data", place, "listen", s.listening(b), "admin", s.admin)
@@ -252,20 +251,7 @@ func awaitEnd(ctx context.Context, b *broker.Broker, logger *slog.Logger) error 
 	}
 }
 
-// volatileFileSystem returns the name of the directory's file system if its files end with the machine or the
-// container. Otherwise it returns "".
-func (s *serving) volatileFileSystem(dir string) string {
-	if s.memory {
-		return ""
-	}
-	place, err := cmp.Or(s.options.Store.FS, vfs.Machine()).Place(dir)
-	if err != nil || place.Kind != vfs.PlaceVolatile {
-		return ""
-	}
-	return place.Name
-}
-
-// survived returns what acknowledged records survive. volatile is the result of volatileFileSystem.
+// survived returns what acknowledged records survive. volatile is the file system of EventVolatile, or "".
 func (s *serving) survived(volatile string) string {
 	if s.memory {
 		return "nothing: they end with the process"

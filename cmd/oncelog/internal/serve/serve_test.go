@@ -94,10 +94,11 @@ func TestServe_PromisesOnlyWhatHolds(t *testing.T) {
 		place      vfs.Place
 		durability oncelog.Durability
 		want       string
+		warnings   int
 	}{
-		{vfs.Place{Name: "ext4"}, oncelog.DurabilityFsync, "power loss"},
-		{tmpfs, oncelog.DurabilityFsync, lost},
-		{tmpfs, oncelog.DurabilityOS, lost},
+		{vfs.Place{Name: "ext4"}, oncelog.DurabilityFsync, "power loss", 0},
+		{tmpfs, oncelog.DurabilityFsync, lost, 1},
+		{tmpfs, oncelog.DurabilityOS, lost, 1},
 	} {
 		fsys := oncelog.NewMemFS()
 		fsys.SetPlace(c.place)
@@ -106,8 +107,8 @@ func TestServe_PromisesOnlyWhatHolds(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		stdout, stderr := &cancelingWriter{cancel: cancel}, &bytes.Buffer{}
 		mustSucceed(t, s.run(ctx, stdout, stderr))
-		warns := strings.Contains(stderr.String(), "file_system=tmpfs")
-		if !strings.HasSuffix(stdout.String(), " survive "+c.want+".\n") || warns != (c.place == tmpfs) {
+		warnings := strings.Count(stderr.String(), "lost with the machine or container")
+		if !strings.HasSuffix(stdout.String(), " survive "+c.want+".\n") || warnings != c.warnings {
 			t.Errorf("%s with %v durability:\n%s%s", c.place.Name, c.durability, stdout, stderr)
 		}
 	}
