@@ -226,12 +226,26 @@ func (l *Log) syncSegments(at frontier.Position) error {
 				size = at.Pos
 			}
 		}
-		if err := s.SyncTo(size); err != nil {
+		if err := l.syncSegment(s, size); err != nil {
 			return err
 		}
 	}
 	return nil
 }
+
+// syncSegment syncs a segment up to a size, and records how long that took.
+func (l *Log) syncSegment(s *segment.Segment, size int64) error {
+	if unsynced, _ := s.Backlog(); unsynced == 0 || l.o.Workers == nil {
+		return s.SyncTo(size)
+	}
+	began := time.Now()
+	err := s.SyncTo(size)
+	l.o.Workers.syncTimes.Add(time.Since(began))
+	return err
+}
+
+// SyncTime returns how long recent syncs of segments took in the logs of w, or 0 if there were none.
+func (held) SyncTime(w *Workers) time.Duration { return w.syncTimes.Recent() }
 
 // flushIfDue asks the workers to flush after an append of size bytes whose caller does not
 // wait. It does nothing if the level needs no flush, or if the journal flushes.

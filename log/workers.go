@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/latency"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/basics/work"
 	"github.com/oncelog/oncelog/internal/partition/freeing"
@@ -37,6 +38,8 @@ type Workers struct {
 	cuts     sync.RWMutex       // see loader.applyCut
 	throttle *throttle.Throttle // see held.Throttle; may be nil
 	removed  func()             // see held.OnRemoval; may be nil
+
+	syncTimes latency.Average // of segments
 
 	clock      atomic.Int64 // ms, of the last Tick; 0: there was none
 	flushCount atomic.Int64 // of files of logs, for appends that no journal has

@@ -150,7 +150,7 @@ func (l *loop) finishOldest() (responses []*pb.Message, err error) {
 	l.tasks.wait(context.Background(), f.done, never)
 	l.flushes.inFlight = slices.Delete(l.flushes.inFlight, 0, 1)
 	l.flushes.gate.Took(f.took, f.bytes, f.behind)
-	l.report.stalls.syncTime = f.took
+	l.noteSync(f.took)
 	l.written = true
 	return f.responses, l.log.Finish()
 }

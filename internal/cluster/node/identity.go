@@ -107,7 +107,7 @@ func (l *loop) load(stored uint64) error {
 func (l *loop) save() error {
 	began := l.tasks.now()
 	err := l.saveState(l.state)
-	l.report.stalls.syncTime = l.tasks.now().Sub(began) / nodefile.SyncsPerSave
+	l.noteSync(l.tasks.now().Sub(began) / nodefile.SyncsPerSave)
 	return err
 }
 

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/latency"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
 	"github.com/oncelog/oncelog/internal/cluster/replica"
@@ -41,6 +42,8 @@ type Node struct {
 	ranFull  atomic.Bool               // the store or the Raft log has lacked space since the last measurement
 	received atomic.Int64              // bytes that have arrived in copies
 	closeErr error                     // set before done is closed
+
+	syncTimes latency.Average // of the Raft log and the node file
 
 	mu sync.Mutex // leaf
 	// Guarded by mu.
@@ -108,6 +111,7 @@ func Open(dir string, o Options) (*Node, error) {
 	n.pace = newPacer(o.CopyBytesPerSecond, n.tasks.now)
 	n.log = newLog(d, o.LogFileBytes, n.awaitFile)
 	d.Confirm, d.Settled = n.Confirm, n.settledElsewhere
+	d.SyncTime = n.syncTimes.Recent
 	d.Level = func() int { return n.Status().Level }
 	n.closing, n.abort = context.WithCancel(context.Background())
 	n.running, n.stop = context.WithCancelCause(n.closing)

@@ -61,6 +61,12 @@ func (s *Status) aged(age time.Duration) *Status {
 	return &old
 }
 
+// noteSync records the time of a write of the Raft log or the node file.
+func (l *loop) noteSync(took time.Duration) {
+	l.report.stalls.syncTime = took
+	l.syncTimes.Add(took)
+}
+
 // tickRaft advances the clock of Raft, which runs more slowly on a slow disk.
 func (l *loop) tickRaft() {
 	s := &l.report.stalls

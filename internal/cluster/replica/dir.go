@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"time"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/basics/clock"
@@ -35,6 +36,8 @@ type Dir struct {
 	Settled func(context.Context, PartitionKey) int64
 	// Level, if it is set before Open, returns the feature level of the cluster.
 	Level func() int
+	// SyncTime, if it is set before Open, returns how long recent syncs of the Raft log and the node file took.
+	SyncTime func() time.Duration
 
 	path    string
 	options oncelog.Options

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/store/datadir"
@@ -293,4 +294,19 @@ func (b *backing) yieldMappedFile() error {
 		return err
 	}
 	return datadir.RemoveFile(c.fs, path)
+}
+
+// SyncTime returns how long recent syncs took, or 0 if there were none. It prefers those for which appends wait,
+// because syncs of segments can have much more data.
+func (c *Catalog) SyncTime() time.Duration {
+	if ofNode := c.o.Node.SyncTime; ofNode != nil { // its journal waits for other nodes too
+		return ofNode()
+	}
+	if j := c.journal(); j != nil && j.SyncTime() > 0 {
+		return j.SyncTime()
+	}
+	if c.workers == nil {
+		return 0
+	}
+	return own(nil).SyncTime(c.workers)
 }

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,6 +10,8 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -62,4 +65,32 @@ func TestEventStalled(t *testing.T) {
 			t.Errorf("got %+v", e)
 		}
 	})
+}
+
+func TestMetrics_SyncTime(t *testing.T) {
+	const slow = 300 * time.Millisecond
+	for name, o := range map[string]oncelog.Options{"fsync": {}, "os": {Durability: oncelog.DurabilityOS}, "direct": {Direct: true}} {
+		synctest.Test(t, func(t *testing.T) {
+			o.Manual = true // A goroutine that waits for a mutex would stop the clock.
+			o.FS = faultfs.New(vfs.NewMem(), faultfs.Plan{Hook: func(op faultfs.Op) error {
+				if op.Kind == faultfs.Sync {
+					time.Sleep(slow)
+				}
+				return nil
+			}})
+			store, err := oncelog.Open("data", o)
+			if err != nil {
+				t.Fatal(err)
+			}
+			err = store.CreateTopic(t.Context(), "a", oncelog.TopicConfig{})
+			_, appendErr := store.Append(t.Context(), oncelog.TopicPartition{Topic: "a"}, recordsOf(batch.Plain, "x"), oncelog.AppendOptions{})
+			syncErr := store.Sync(t.Context())
+			if got := store.Metrics().SyncTime; got != slow {
+				t.Errorf("%s: a sync takes %v, want %v", name, got, slow)
+			}
+			if err := errors.Join(err, appendErr, syncErr, store.Close(t.Context())); err != nil {
+				t.Error(err)
+			}
+		})
+	}
 }

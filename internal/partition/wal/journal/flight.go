@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/latency"
 	"github.com/oncelog/oncelog/internal/basics/overlap"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -37,7 +38,8 @@ type flight struct {
 // flights has the runs in flight. flushMu guards it.
 type flights struct {
 	gate  overlap.Gate
-	list  []*flight // oldest first, all in the current half
+	times latency.Average // of all runs; it needs no lock
+	list  []*flight       // oldest first, all in the current half
 	spare []*flight
 	// afterBulk is set after a large run. On a slow disk, bulk data gains more from large runs than from overlap.
 	afterBulk bool
