@@ -52,6 +52,14 @@ groups:
         annotations:
           summary: "Operations of {{ $labels.instance }} wait for longer than 5 s"
           description: "Usually the disk is slow or hangs. The log says what they wait for. See docs/how-to/troubleshoot.md."
+      - alert: OncelogDiskSlow
+        # The median ignores single slow syncs, and single fast ones.
+        expr: quantile_over_time(0.5, oncelog_sync_seconds[10m]) > 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }} for a sync"
+          description: "Writes with fsync durability wait for it, and in a cluster all writes wait for the leader's disk. See docs/how-to/troubleshoot.md."
       - alert: OncelogQueueRecordsLost
         expr: >-
           increase(oncelog_share_records_missed_total[15m]) > 0

@@ -11,6 +11,8 @@ tests:
       - { series: 'oncelog_limit_used_ratio{instance="roomy",limit="producers"}', values: 0.7x70 }
       - { series: 'oncelog_disk_free_bytes{instance="fills"}', values: 200000-1000x70 }
       - { series: 'oncelog_disk_free_bytes{instance="slowly"}', values: 200000-10x70 }
+      - { series: 'oncelog_sync_seconds{instance="slow"}', values: 0.002x29 0.3x24 0.002 0.3x15 }
+      - { series: 'oncelog_sync_seconds{instance="hiccup"}', values: 0.002x44 5x2 0.002x25 }
       - { series: 'oncelog_oldest_transaction_age_seconds{instance="held"}', values: 0+60x70 }
       - { series: 'oncelog_oldest_transaction_age_seconds{instance="busy"}', values: 2x70 }
       - { series: 'oncelog_oldest_prepared_transaction_age_seconds{instance="abandoned"}', values: 0x55 0+60x15 }
@@ -56,6 +58,7 @@ tests:
           - { labels: '{alertname="OncelogAppendsRefused",instance="full"}', value: 1 }
           - { labels: '{alertname="OncelogLimitNearlyReached",instance="crowded"}', value: 1 }
           - { labels: '{alertname="OncelogDiskFillsUp",instance="fills"}', value: 1 }
+          - { labels: '{alertname="OncelogDiskSlow",instance="slow"}', value: 1 }
           - { labels: '{alertname="OncelogTransactionOpenLong",instance="held"}', value: 1 }
           - { labels: '{alertname="OncelogTransactionPreparedLong",instance="abandoned"}', value: 1 }
           - { labels: '{alertname="OncelogCertificateExpired",instance="ended"}', value: 1 }
