@@ -19,6 +19,7 @@ const (
 	EventCopyFailed     EventKind = "copy failed"     // it will be repeated
 	EventCopySlow       EventKind = "copy slow"       // it does not gain on the writes; repeated while that lasts
 	EventStoreFailed    EventKind = "store failed"    // it will be opened again
+	EventDiskSlow       EventKind = "disk slow"       // it holds up the leader; repeated while that lasts
 	EventStranger       EventKind = "stranger"        // a node that does not fit this cluster was refused
 	EventDamage         EventKind = "damage"          // of partitions or old entries; other nodes have them
 	EventReplicaDropped EventKind = "replica dropped" // the node joins again, as after a wiped disk

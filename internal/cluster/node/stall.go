@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/overlap"
 )
 
 // A disk that hangs blocks the loop or the keeper, and a blocked task cannot report that. So each of
@@ -20,7 +21,8 @@ const (
 )
 
 // If all disks are slow, another leader would do no better. So a node allows for the time that a sync takes on its own
-// disk. A slow leader among fast followers is still replaced, because they go by theirs.
+// disk. Fast followers go by theirs, and so replace a leader whose syncs outlast their election timeout. A leader
+// that is less slow keeps the lead, and warns.
 const (
 	// slowSync is the time of a sync from which the usual election timeout is too short. Below it, a longer
 	// timeout would only delay a failover.
@@ -31,6 +33,13 @@ const (
 	storeSyncs = 12
 )
 
+// A leader warns of its disk when the slow syncs outnumber the fast ones by enough. A single pause of the disk delays
+// all writes in flight, so that must be more than their number.
+const (
+	warnedSync  = 100 * time.Millisecond
+	warnedSyncs = 2 * overlap.DepthMax
+)
+
 // stalls is what the loop remembers in order to detect a disk or a store that hangs.
 type stalls struct {
 	wroteAt    time.Time // when the loop last wrote to the disk
@@ -39,6 +48,9 @@ type stalls struct {
 
 	syncTime time.Duration // of the last write of the Raft log or the node file
 	tickedAt time.Time     // when Raft last got a tick
+
+	slowSyncs int       // rises with each sync of at least warnedSync and falls with the others, from 0 to warnedSyncs
+	warnedAt  time.Time // when the node last warned of them
 
 	goal   uint64    // an entry that the store had not applied at goalAt
 	goalAt time.Time // when goal was the commit index
@@ -61,10 +73,21 @@ func (s *Status) aged(age time.Duration) *Status {
 	return &old
 }
 
-// noteSync records the time of a write of the Raft log or the node file.
+// noteSync records the time of a write of the Raft log or the node file, and warns if the disk holds up a leader.
 func (l *loop) noteSync(took time.Duration) {
-	l.report.stalls.syncTime = took
+	s := &l.report.stalls
+	s.syncTime = took
 	l.syncTimes.Add(took)
+	if took < warnedSync {
+		s.slowSyncs = max(s.slowSyncs-1, 0)
+		return
+	}
+	s.slowSyncs = min(s.slowSyncs+1, warnedSyncs)
+	if s.slowSyncs == warnedSyncs && l.isLeader() && l.now.Sub(s.warnedAt) >= repeatInterval {
+		s.warnedAt = l.now
+		l.event(EventDiskSlow, "node %d leads, and every write waits for its disk, which takes %v for a sync; "+
+			"check that disk, or move the lead to a node with a faster one with `oncelog cluster lead`", l.o.Node, took.Round(time.Millisecond))
+	}
 }
 
 // tickRaft advances the clock of Raft, which runs more slowly on a slow disk.

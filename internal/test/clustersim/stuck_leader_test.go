@@ -201,3 +201,36 @@ func TestSlowDisks_ReplaceTheLeaderOnlyIfAnotherIsFaster(t *testing.T) {
 		})
 	}
 }
+
+// A sync of 0.3 s causes no election, so the leader must say that it holds up the writes.
+func TestSlowDisk_ShowsAndOnlyTheLeaderWarns(t *testing.T) {
+	const slow = 300 * time.Millisecond
+	play(t, func(w *world) {
+		m, p := running3(w)
+		leader, follower, term := w.leader(), w.followers()[0], w.term()
+		write := func(n int) {
+			for range n {
+				p.write(events[0], "", 100)
+				w.sleep(slow)
+			}
+		}
+		follower.syncTime = slow
+		write(30)
+		ofLeader, ofFollower := leader.node.Role().Store.Metrics().SyncTime, follower.node.Role().Store.Metrics().SyncTime
+		if ofLeader > slow/10 || ofFollower < slow/2 {
+			w.fail("a sync takes %v on the fast leader, and %v on the slow follower", ofLeader, ofFollower)
+		}
+		follower.syncTime = 0
+		leader.syncTime = slow
+		write(2)
+		if leader.saw(node.EventDiskSlow, "") || follower.saw(node.EventDiskSlow, "") {
+			w.fail("a node warns of a follower's disk, or of a few slow syncs")
+		}
+		write(20)
+		if !leader.saw(node.EventDiskSlow, "300ms") || w.term() != term {
+			w.fail("the leader has not warned, or the term has changed from %d to %d", term, w.term())
+		}
+		leader.syncTime = 0
+		m.check()
+	})
+}
