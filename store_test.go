@@ -3,11 +3,13 @@ package oncelog
 import (
 	"errors"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
 func TestMetrics_SmallDiskIsNotFullAfterATrim(t *testing.T) {
@@ -66,6 +68,9 @@ func TestMetrics_DiskStaysFullUntilTheJournalFits(t *testing.T) {
 			t.Error(err)
 		}
 	}()
+	if !s.Metrics().Full {
+		t.Error("the store has started without space for its journal, and does not count as full")
+	}
 	var builder batch.Builder
 	builder.Reset(nil, batch.Plain)
 	builder.Add(1, nil, []byte("apples"))
@@ -77,10 +82,12 @@ func TestMetrics_DiskStaysFullUntilTheJournalFits(t *testing.T) {
 		t.Fatalf("without space for the journal, the append returns %v", err)
 	}
 	mem.SetCapacity(mem.Used() + 40<<20)
-	if !s.Metrics().Full {
-		t.Error("the disk has no space for the journal, and does not count as full")
+	s.Work(ctx)
+	if m := s.Metrics(); !m.Full || m.MissingBytes>>20 != 64-40 {
+		t.Errorf("the journal lacks 24 MiB, but Full is %t and MissingBytes is %d", m.Full, m.MissingBytes)
 	}
 	mem.SetCapacity(mem.Used() + 80<<20)
+	s.Work(ctx)
 	if s.Metrics().Full {
 		t.Error("the journal fits, and the disk still counts as full")
 	}
@@ -121,5 +128,42 @@ func TestEvent_String(t *testing.T) {
 	}
 	if kinds != 38 {
 		t.Errorf("%d kinds have names, want 38", kinds)
+	}
+}
+
+// Under a quota, the disk has many free bytes that the store cannot get.
+func TestMetrics_FullUnderQuota(t *testing.T) {
+	ctx, mem, tp := t.Context(), vfs.NewMem(), TopicPartition{Topic: "t"}
+	mem.SetCapacity(1 << 30)
+	isOverQuota := false
+	fsys := faultfs.New(mem, faultfs.Plan{Hook: func(op faultfs.Op) error {
+		if isOverQuota && op.Kind == faultfs.Allocate {
+			return syscall.EDQUOT
+		}
+		return nil
+	}})
+	s, err := Open("data", Options{FS: fsys, Manual: true, Direct: true})
+	if err == nil {
+		err = s.CreateTopic(ctx, tp.Topic, TopicConfig{})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close(ctx)
+	draft := batch.Draft{BuilderOptions: batch.Plain, Records: []batch.DraftRecord{{Timestamp: 1, Value: make([]byte, 512<<10)}}}
+	b, err := draft.Build(nil)
+	isOverQuota = true
+	if err == nil {
+		_, err = s.Append(ctx, tp, b, AppendOptions{})
+	}
+	s.Work(ctx)
+	if m := s.Metrics(); !errors.Is(err, ErrNoSpace) || !m.Full || m.MissingBytes < int64(len(b)) {
+		t.Errorf("the append returns %v, Full is %t and MissingBytes is %d", err, m.Full, m.MissingBytes)
+	}
+	isOverQuota = false
+	used := mem.Used()
+	s.Work(ctx)
+	if m := s.Metrics(); m.Full || m.MissingBytes != 0 || mem.Used() > used+int64(len(b))/2 {
+		t.Errorf("after the quota was raised, Full is %t, MissingBytes is %d, and the retry has kept %d bytes", m.Full, m.MissingBytes, mem.Used()-used)
 	}
 }

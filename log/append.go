@@ -327,8 +327,9 @@ func (l *Log) appendLocked(a *Appended, r *request, d *batch.Draft) error {
 	r.safe.Offset = r.header.NextOffset()
 	if r.reserve != ReserveNone {
 		l.reservedEnd.Store(r.safe.Offset)
-	} else { // Only a batch that has used no reserve shows that there is space again.
+	} else if l.noSpace { // Only a batch that has used no reserve shows that there is space again.
 		l.noSpace = false
+		l.o.Workers.need().Granted(int64(r.header.Size))
 	}
 	l.appends++
 	return nil

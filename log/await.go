@@ -118,7 +118,7 @@ func (l *Log) waitDurable(ctx context.Context, t frontier.Target) (err error) {
 	case errors.Is(err, ErrClosed) || err == ctx.Err():
 		return wrapOutcomeUnknown(err)
 	}
-	return l.reportRefusal(err)
+	return l.reportRefusal(err, 0)
 }
 
 // waitJournal is waitDurable for a log with a journal. A flusher that is running either has the target in its

@@ -2,7 +2,6 @@ package log
 
 import (
 	"context"
-	"math"
 	"slices"
 	"time"
 
@@ -108,18 +107,6 @@ func (h held) ShowEnded(m batch.Marker) error { return h.log.showEnded(m) }
 
 // ShownEnds returns the markers of ShowEnded for transactions that were ongoing here.
 func (h held) ShownEnds() []batch.Marker { return h.log.shownEnds() }
-
-// HasGainedSpace reports whether the disk has had n more free bytes than when the log last lacked space. It learns of
-// them only from free.
-func (h held) HasGainedSpace(free, n int64) bool {
-	atRefusal := &h.log.metrics.freeAtRefusal
-	before := atRefusal.Load()
-	if free < before+n {
-		return false
-	}
-	atRefusal.CompareAndSwap(before, math.MinInt64) // It fails after a new refusal.
-	return true
-}
 
 // Found describes the end of a log between Load and Recover.
 func (h held) Found() leaderepoch.Found {

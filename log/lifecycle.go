@@ -124,8 +124,7 @@ func (l *Log) failInFlusher(op string, cause error) {
 func (l *Log) reportError(err error) error {
 	if errors.Is(err, ErrNoSpace) {
 		l.advance.set.giveBack() // Background work is repeated later, and then finds that space.
-		free, _ := vfs.Space(l.env.FS, l.env.Dir)
-		l.metrics.freeAtRefusal.Store(free)
+		l.noteNeed(err, 0)
 		l.appendMu.Lock()
 		first := !l.noSpace
 		l.noSpace = true
@@ -140,9 +139,11 @@ func (l *Log) reportError(err error) error {
 	return err
 }
 
-// reportRefusal is reportError for an error that a writer gets, which also counts in Metrics.NoSpace.
-func (l *Log) reportRefusal(err error) error {
+// reportRefusal is reportError for an error that a writer gets, which also counts in Metrics.NoSpace. size is that
+// of the refused batch, or 0.
+func (l *Log) reportRefusal(err error, size int) error {
 	if errors.Is(err, ErrNoSpace) {
+		l.noteNeed(err, size)
 		l.metrics.noSpace.Add(1)
 	}
 	return l.reportError(err)

@@ -55,7 +55,6 @@ type counters struct {
 	flushes, rolls, checkpoints, noSpace atomic.Int64
 	indexFallbacks, memoryWaits          atomic.Int64
 	latched                              atomic.Int32
-	freeAtRefusal                        atomic.Int64 // the free bytes of the disk after the last ErrNoSpace
 
 	damage foundDamage
 }

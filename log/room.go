@@ -2,10 +2,12 @@ package log
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/partition/quorum"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/internal/frontier"
 )
@@ -21,6 +23,8 @@ type Room struct {
 	short atomic.Bool
 	began wait.Signal  // a shortage has begun
 	given atomic.Int64 // how often the keeper released its space
+
+	need vfs.Need // what the disk has refused, with or without a shortage
 }
 
 // Keeper reserves some space of a disk for operations that free more.
@@ -98,6 +102,24 @@ func (r *Room) Short() <-chan struct{} {
 //
 // Deprecated: only a store needs this.
 func (w *Workers) Room() *Room { return &w.room }
+
+// Need returns what the disk has refused the logs of w.
+func (held) Need(w *Workers) *vfs.Need { return w.need() }
+
+// need returns what the disk has refused, or nil if w is nil.
+func (w *Workers) need() *vfs.Need {
+	if w == nil {
+		return nil
+	}
+	return &w.room.need
+}
+
+// noteNeed records that so many bytes got ErrNoSpace, unless the reason is not the log's own disk.
+func (l *Log) noteNeed(err error, size int) {
+	if !errors.Is(err, quorum.ErrClusterFull) {
+		l.o.Workers.need().Refused(int64(size))
+	}
+}
 
 // errShort is the error of appends during a shortage.
 var errShort = fmt.Errorf("%w: what is left is kept for what frees more", ErrNoSpace)

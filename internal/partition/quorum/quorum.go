@@ -12,15 +12,19 @@ package quorum
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // Errors of a member.
 var (
 	// ErrNotLeader: the store follows, or its term has ended.
 	ErrNotLeader = errors.New("oncelog: this node does not lead its cluster")
+	// ErrClusterFull: records are refused, although the disk of this node may have space.
+	ErrClusterFull = fmt.Errorf("%w: the leader, or most nodes of the cluster, have little space left; delete topics or records, or add space", vfs.ErrNoSpace)
 	// ErrUnknownEntry: a newer program wrote the entry.
 	ErrUnknownEntry = errors.New("oncelog: unknown entry; this node needs a newer program")
 	// ErrNotAsAppended: a log cannot give a copy its batches as they were appended, only its files.

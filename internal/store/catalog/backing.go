@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/partition/wal"
@@ -21,8 +20,6 @@ import (
 type backing struct {
 	*wal.Manager
 	c *Catalog
-
-	unmadeBytes atomic.Int64 // the size of the journal or the tail if the last attempt to create it has failed, or 0
 }
 
 // newBacking returns the backing of a catalog.
@@ -53,11 +50,13 @@ func (b *backing) Writer(level log.Durability) (*wal.Writer, error) {
 		make, what, size = b.startJournal, "start the journal", b.c.o.JournalBytes
 	}
 	err := vfs.SyncCause(make())
+	if vfs.IsFull(err) {
+		b.c.need().Refused(size)
+	}
 	if err != nil { // The next call creates a new file.
-		b.unmadeBytes.Store(size)
 		return nil, fmt.Errorf("%s, which needs %d MiB: %w%s", what, wholeMiB(size), vfs.NoSpace(err), datadir.Advice(err))
 	}
-	b.unmadeBytes.Store(0)
+	b.c.need().Granted(size)
 	return b.Manager.Writer(fsync), nil
 }
 

@@ -5,7 +5,6 @@ import (
 
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
-	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -42,18 +41,6 @@ func (c *Catalog) JournalStats() (stats wal.Stats) {
 		stats = j.Stats()
 	}
 	return stats
-}
-
-// Room reports whether there is a shortage of space, and how many bytes are free, or -1.
-func (c *Catalog) Room() (short bool, free int64) {
-	free, _ = vfs.Space(c.fs, c.dir)
-	return c.workers != nil && c.workers.Room().IsShort(), free
-}
-
-// LacksJournal reports whether appends need more space for the journal or the tail than the free bytes of the disk.
-func (c *Catalog) LacksJournal(free int64) bool {
-	j := c.journal()
-	return (c.backing != nil && free < c.backing.unmadeBytes.Load()) || (j != nil && j.IsOutOfSpace())
 }
 
 // JournalErr returns the error with which the journal has failed, or nil.

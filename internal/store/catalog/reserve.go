@@ -35,7 +35,7 @@ type reserve struct {
 	// while no other goroutine uses the reserve.
 	shed func() bool
 
-	isWhole atomic.Bool // All of size is reserved.
+	lacked atomic.Int64 // the bytes of size that are not reserved
 
 	mu       sync.Mutex // held over I/O on the file; only leaves are taken with it
 	size     int64
@@ -70,18 +70,20 @@ func newReserve(o *Options, logs *log.Workers) *reserve {
 	size := min(max(o.JournalBytes/2, reserveBytesMin), reserveBytesMax)
 	file := vfs.Reserved{FS: o.Log.FS, Path: filepath.Join(o.Dir, parkedReserveFile)}
 	fsys := hook.DeferFreeing(logs, o.Log.FS) // It lies below withReserve, so that no step of freeing waits for space.
-	return &reserve{fs: fsys, dir: o.Dir, file: file, usual: size, size: size, room: logs.Room(), logs: logs, isParked: true,
+	r := &reserve{fs: fsys, dir: o.Dir, file: file, usual: size, size: size, room: logs.Room(), logs: logs, isParked: true,
 		ofNode: o.Node.Member}
+	r.setHeld(0)
+	return r
 }
 
 // setHeld records how much of size is reserved. The caller holds mu.
 func (r *reserve) setHeld(held int64) {
 	r.held = held
-	r.isWhole.Store(held >= r.size)
+	r.lacked.Store(max(r.size-held, 0))
 }
 
 // IsWhole reports whether none of the free space belongs to the reserve. The logs ask before they write derived files.
-func (r *reserve) IsWhole() bool { return r.isWhole.Load() }
+func (r *reserve) IsWhole() bool { return r.lacked.Load() == 0 }
 
 // MayTake reports whether batches may take n bytes during a shortage. A plain store refuses records then, and so limits
 // what takes the released space. A node cannot refuse committed batches, which would take the last block. It could then
@@ -240,6 +242,18 @@ func (r *reserve) make() error {
 	return nil
 }
 
+// fits reports whether the disk has n bytes beyond the reserve. It allocates them, and frees them again.
+func (r *reserve) fits(n int64) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.isParked || r.lacksBytes() {
+		return false
+	}
+	before := r.file.Size()
+	err := r.file.Grow(before+n, n, n)
+	return errors.Join(err, r.keepOnly(before)) == nil
+}
+
 // open gives the space that the last store reserved to recovery. The shortage lasts until
 // Regain, also if an earlier opening, which failed, has used the space.
 func (r *reserve) open(m *datadir.Manifest) error {
@@ -380,20 +394,6 @@ func ignoreMissing(err error) error {
 		return nil
 	}
 	return err
-}
-
-// regainRoom ends a shortage of space if possible: the journal writes what it could not write,
-// and the reserve is allocated again.
-func (c *Catalog) regainRoom() {
-	if j := c.journal(); j != nil && j.IsOutOfSpace() {
-		hook.GiveBack(c.workers)
-		j.TryFlush()
-	}
-	if c.workers.Room().IsShort() {
-		hook.GiveBack(c.workers)
-		c.reserve.Regain()
-		c.deferred.catchUp(func(*log.Log) bool { return true })
-	}
 }
 
 // HoldsHalfOfReserve reports whether the space for deleting a topic is still reserved, so that no append can take it.

@@ -96,6 +96,7 @@ func (s *startup) recover() error {
 	if c.member == nil { // A node still has to apply its Raft log, which cannot use the reserve.
 		c.reserve.keep()
 	}
+	c.checkRoomForJournal()
 	return err
 }
 

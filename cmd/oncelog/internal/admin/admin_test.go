@@ -205,7 +205,7 @@ func TestHealth_FullDisk(t *testing.T) {
 	if !errors.Is(err, oncelog.ErrNoSpace) {
 		t.Fatal(err)
 	}
-	b.want("/health", http.StatusServiceUnavailable, "Records are refused: the disk is full")
+	b.want("/health", http.StatusServiceUnavailable, "Records are refused: the disk is full, and needs ")
 	b.want("/live", http.StatusOK)
 	b.want("/ready", http.StatusOK)
 	b.want("/ok-to-stop", http.StatusOK)

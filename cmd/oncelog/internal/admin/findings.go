@@ -51,8 +51,11 @@ func (c *counters) findings() (l findingList) {
 	if c.Unfit != nil {
 		l.add(true, unfit(c.Unfit))
 	}
-	l.add(m.Full, finding{levelDown, "Records are refused: the disk is full",
-		freeSpace + " Writes resume as soon as there is space.", "topics"})
+	full := "Records are refused: the disk is full"
+	if m.MissingBytes > 0 {
+		full += ", and needs " + ui.SizeText(m.MissingBytes) + " more"
+	}
+	l.add(m.Full, finding{levelDown, full, freeSpace + " Writes resume as soon as there is space.", "topics"})
 	if m.JournalErr != nil {
 		l.add(true, finding{levelDown, "Records are refused: the journal cannot be written",
 			text.Plain(m.JournalErr) + ". Check the disk, then restart the broker.", ""})

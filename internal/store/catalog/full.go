@@ -1,0 +1,92 @@
+package catalog
+
+import (
+	"slices"
+
+	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log"
+)
+
+// A store is full from a failed allocation until one of that size has succeeded. Maintenance tries that every second,
+// because a program or a load balancer may send no more records to a store that is full.
+
+// Space describes the disk of a store.
+type Space struct {
+	IsFull  bool
+	Free    int64 // -1: not known
+	Missing int64 // 0: the store is not full, or the amount is not known
+}
+
+// Space returns the state of the disk.
+func (c *Catalog) Space() (s Space) {
+	s.Free, _ = vfs.Space(c.fs, c.dir)
+	if c.workers == nil { // The store is read-only.
+		return s
+	}
+	j := c.journal()
+	needed := c.neededBytes()
+	s.IsFull = needed > 0 || c.workers.Room().IsShort() || (j != nil && j.IsOutOfSpace())
+	if s.IsFull {
+		s.Missing = needed + c.reserve.lacked.Load()
+	}
+	if 0 <= s.Free && s.Free < s.Missing { // Otherwise the free bytes are of no use, as under a quota.
+		s.Missing -= s.Free
+	}
+	return s
+}
+
+func (c *Catalog) need() *vfs.Need { return own(nil).Need(c.workers) }
+
+// neededBytes returns the free space with which the refused allocation would succeed, or 0 if there is none.
+func (c *Catalog) neededBytes() int64 {
+	if bytes := c.need().Bytes(); bytes > 0 {
+		return bytes + metadataBytes
+	}
+	return 0
+}
+
+// checkRoomForJournal makes a store full from its start if the first append would find no space for the journal.
+func (c *Catalog) checkRoomForJournal() {
+	if c.backing == nil || c.member != nil || c.journal() != nil {
+		return
+	}
+	usesJournal := func(t datadir.Topic) bool { return t.Durability(c.o.durability()) == log.DurabilityFsync }
+	topics := c.manifest.Topics
+	if len(topics) == 0 {
+		topics = []datadir.Topic{{}} // The first one will probably have the default.
+	}
+	free, _ := vfs.Space(c.fs, c.dir)
+	if 0 <= free && free < c.o.JournalBytes && slices.ContainsFunc(topics, usesJournal) {
+		c.need().Refused(c.o.JournalBytes)
+	}
+}
+
+// regainRoom ends a shortage of space if possible: the journal writes what it could not write,
+// and the reserve is allocated again.
+func (c *Catalog) regainRoom() {
+	if j := c.journal(); j != nil && j.IsOutOfSpace() {
+		hook.GiveBack(c.workers)
+		j.TryFlush()
+	}
+	if c.workers.Room().IsShort() {
+		hook.GiveBack(c.workers)
+		c.reserve.Regain()
+		c.deferred.catchUp(func(*log.Log) bool { return true })
+	}
+	c.retryNeed()
+}
+
+// retryNeed allocates what the disk has refused, unless that would certainly fail again.
+func (c *Catalog) retryNeed() {
+	needed := c.neededBytes()
+	if needed == 0 {
+		return
+	}
+	hook.GiveBack(c.workers)
+	free, _ := vfs.Space(c.fs, c.dir)
+	if (free < 0 || free >= needed) && c.reserve.fits(needed) {
+		c.need().Granted(needed)
+	}
+}
