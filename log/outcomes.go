@@ -436,7 +436,7 @@ func (l *Log) replaceTxns(s *segment.Segment) error {
 		s.RebuildTxns(errIndexContradicted)
 		return nil
 	}
-	txns, end, err := l.rebuildUnsealedTxns(s.Base)
+	txns, end, err := l.rebuildUnsealedTxns(s)
 	if err == nil {
 		err = s.ReplaceTxns(txns, end)
 	}

@@ -106,10 +106,14 @@ func (l *Log) rebuildTxns(base, size int64) (*index.Txn, error) {
 
 // rebuildUnsealedTxns does the same for a segment that may have a write buffer, which its file lacks. It also returns
 // the offset up to which it has read the log.
-func (l *Log) rebuildUnsealedTxns(base int64) (*index.Txn, int64, error) {
-	return l.scanTxns(base, func(t *producerstate.Table, _ []*segment.Segment, from, to int64, done func(producerstate.CompletedTxn) error) error {
+func (l *Log) rebuildUnsealedTxns(s *segment.Segment) (*index.Txn, int64, error) {
+	txns, end, err := l.scanTxns(s.Base, func(t *producerstate.Table, _ []*segment.Segment, from, to int64, done func(producerstate.CompletedTxn) error) error {
 		return l.replay(t, from, to, done)
 	})
+	if !slices.Contains(l.view.Load().segments, s) { // The scan may have read the segment that has replaced it.
+		return nil, 0, segment.ErrGone
+	}
+	return txns, end, err
 }
 
 // replayFunc applies the batches of [from, to), which some segments have, to a table.

@@ -2,6 +2,7 @@ package log
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"slices"
 	"sync"
@@ -277,4 +278,37 @@ func TestIndexes_DropDuringAppendsAndReads(t *testing.T) {
 	group.Wait()
 	b.checkRounds()
 	b.wantWholeFiles()
+}
+
+// replaceFirstByLastBatch compacts the first segment down to its last batch.
+func (b denseBed) replaceFirstByLastBatch() {
+	segments := b.l.view.Load().segments
+	f, err := b.l.Read(segments[1].Base-1, ReadOptions{BytesMax: -1})
+	succeed(b.t, err)
+	defer f.Close()
+	c := cleaning{b.l}
+	succeed(b.t, c.MarkRewritten(b.t.Context(), segments[1].Base))
+	cleaned, err := c.Create(b.t.Context(), 0)
+	succeed(b.t, err)
+	for last := range f.Batches() {
+		succeed(b.t, cleaned.Append(last))
+	}
+	succeed(b.t, cleaned.Finish(b.now))
+	succeed(b.t, c.Replace(b.t.Context(), segments[:1], []*segment.Cleaned{cleaned}))
+}
+
+// The reader may have the aborted records already, which the new segment no longer knows.
+func TestIndexes_SlowReaderOfCompactedSegment(t *testing.T) {
+	b := newDenseBed(t)
+	b.o.Config.Compact = true
+	b.reopen()
+	h, err := b.l.active.Acquire()
+	succeed(t, err)
+	defer h.Release()
+	succeed(t, b.l.Roll())
+	b.checkpoint()
+	b.replaceFirstByLastBatch()
+	if found, _, err := h.Overlapping(nil, 1, 2); !errors.Is(err, segment.ErrGone) {
+		t.Errorf("the reader gets %+v, %v", found, err)
+	}
 }

@@ -176,7 +176,7 @@ func (f *filed) readTxns(h *Handle) error {
 }
 
 func (f *filed) rebuildTxns(h *Handle, _ vfs.File) error {
-	txns, _, err := f.segment.env.UnsealedTxns(f.segment.Base)
+	txns, _, err := f.segment.env.UnsealedTxns(f.segment)
 	if err != nil {
 		return err
 	}

@@ -40,8 +40,8 @@ type Environment struct {
 	// can begin in an earlier one.
 	Txns func(base, size int64) (*index.Txn, error)
 	// UnsealedTxns does the same for a segment whose file may lack batches. It also returns the offset
-	// up to which it has read the log.
-	UnsealedTxns func(base int64) (*index.Txn, int64, error)
+	// up to which it has read the log. It returns ErrGone if the log no longer has the segment.
+	UnsealedTxns func(*Segment) (*index.Txn, int64, error)
 	// Listed is set if another process may replace segments. It has those that belong to the log.
 	Listed *Listing
 	// Rebuilt is called for every index that could not be used and was rebuilt.
