@@ -312,3 +312,22 @@ func TestIndexes_SlowReaderOfCompactedSegment(t *testing.T) {
 		t.Errorf("the reader gets %+v, %v", found, err)
 	}
 }
+
+func TestIndexes_ReadOnlyLogOutlivesItsFiles(t *testing.T) {
+	writer := newDenseBed(t)
+	writer.o.Config.Delete = true
+	writer.reopen()
+	reader := denseBed{&bed{t: t, fs: writer.fs, o: writer.o}, t}
+	reader.o.Points = writer.checkpoint()
+	reader.o.Clean = false
+	reader.o.ReadOnly = true
+	reader.o.Events = func(e Event) { reader.events = append(reader.events, e) }
+	reader.open()
+	succeed(t, writer.l.Roll())
+	_, err := writer.l.DeleteRecords(t.Context(), 3*denseRounds)
+	succeed(t, err)
+	reader.checkRound(30)
+	if slices.ContainsFunc(reader.events, func(e Event) bool { return e.Kind == EventIndexRebuilt }) {
+		t.Errorf("the removal is reported as damage: %v", reader.events)
+	}
+}

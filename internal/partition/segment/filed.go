@@ -90,7 +90,7 @@ func (f *filed) acquire(log vfs.File) (*Handle, error) {
 	}
 	if f.ended.Load() {
 		f.end()
-	} else if rebuilt != nil {
+	} else if rebuilt != nil && s.Unreplaced() == nil { // Another process may remove a segment with its files.
 		s.wrong.Store(true)
 		s.report(rebuilt)
 	}
