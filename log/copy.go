@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -204,18 +203,16 @@ func (c *Copy) segment(ctx context.Context, base, next int64, last bool) error {
 	defer h.Release()
 	sender{c}.Done(s)
 	size := s.Size()
-	end := int64(math.MaxInt64)
 	if last {
 		if size, err = endBelow(s, h, next); err != nil {
 			return err
 		}
-		end = next
 	}
-	offsets, times, err := h.OffsetsBelow(end)
+	offsets, times, err := h.OffsetsBelow(next)
 	if err != nil {
 		return err
 	}
-	txns, err := h.TxnsBelow(end)
+	txns, err := h.TxnsBelow(next)
 	if err != nil {
 		return err
 	}

@@ -1,8 +1,6 @@
 package segment
 
 import (
-	"math"
-
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -72,12 +70,8 @@ func (h *Handle) Overlapping(dst []index.AbortedTxn, from, upper int64) (_ []ind
 	return dst, complete, nil
 }
 
-// OffsetsBelow returns the offset and time index with all entries below an offset. With math.MaxInt64 they may be
-// those of the handle.
+// OffsetsBelow returns the offset and time index with all entries below an offset.
 func (h *Handle) OffsetsBelow(end int64) (offsets *index.Offset, times *index.Time, err error) {
-	if h.filedOffsets == nil && end == math.MaxInt64 {
-		return h.Offsets, h.Times, nil
-	}
 	if h.filedOffsets == nil {
 		return h.truncated(end)
 	}

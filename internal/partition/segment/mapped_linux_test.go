@@ -1,7 +1,9 @@
 package segment
 
 import (
+	"errors"
 	"fmt"
+	"math"
 	"os"
 	"runtime/debug"
 	"testing"
@@ -88,6 +90,11 @@ func TestSealed_IndexFilesCut(t *testing.T) {
 		"times": func(b *bed, s *Segment, _ *Handle) {
 			if times, err := s.Times(); err != nil || times.Max.Timestamp != 1010 {
 				b.Errorf("%+v, %v", times, err)
+			}
+		},
+		"copy": func(b *bed, _ *Segment, h *Handle) {
+			if _, _, err := h.OffsetsBelow(math.MaxInt64); !errors.Is(err, vfs.ErrFault) {
+				b.Errorf("a copy gets the unreadable indexes, and %v", err)
 			}
 		},
 		"truncate": func(b *bed, s *Segment, _ *Handle) {
