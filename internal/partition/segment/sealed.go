@@ -104,7 +104,7 @@ func (s *Segment) mapTxns(h *Handle) (*index.Txn, error) {
 func (s *Segment) readTxns() (*index.Txn, error) {
 	sum := s.txnSum.Load()
 	if !s.has(KindTxnIndex) {
-		if s.has(KindOffsetIndex) && (sum == 0 || sum == txnSumOf(nil)) {
+		if s.listsNoAborts() && (sum == 0 || sum == txnSumOf(nil)) {
 			return index.NewTxn(s.Base), nil // without a file there are no aborted transactions
 		}
 		// Files were lost.

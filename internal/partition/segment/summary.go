@@ -33,7 +33,15 @@ func (s *Segment) MayHaveAborted() bool {
 	if known := s.aborts.Load(); known != nil {
 		return *known != noAborts
 	}
-	return s.Unsealed() || s.has(KindTxnIndex) || !s.has(KindOffsetIndex)
+	return s.Unsealed() || !s.listsNoAborts()
+}
+
+// listsNoAborts reports whether the segment has an offset index and no transaction index, which means that nothing was
+// aborted. It looks at both at once, because RepairIndexes may be adding them.
+func (s *Segment) listsNoAborts() bool {
+	s.pathsMu.Lock()
+	defer s.pathsMu.Unlock()
+	return s.paths[KindOffsetIndex] != "" && s.paths[KindTxnIndex] == ""
 }
 
 // AbortedMin returns the smallest first offset of the aborted transactions whose marker is in this segment, or
