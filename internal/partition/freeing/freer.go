@@ -109,18 +109,12 @@ func (f *Freer) free(ctx context.Context, pace *work.Pace, h *file) {
 			return
 		}
 		now := time.Now()
-		stepsLeft := max(f.backlog.Load()/stepBytes, int64(f.count()), 1)
+		stepsLeft := max(f.backlog.Load()/stepBytes, int64(len(f.list())), 1)
 		affordable := left/time.Duration(stepsLeft) - now.Sub(began)
 		if pause := min(pace.Pause(began, now), affordable); pause > 0 {
 			_ = wait.Sleep(ctx, pause) // The loop ends with ctx.
 		}
 	}
-}
-
-func (f *Freer) count() int {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return len(f.files)
 }
 
 // timeLeft returns the time in which the backlog should be freed, beginning with h. There is none if descriptors are

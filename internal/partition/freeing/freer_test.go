@@ -280,7 +280,7 @@ func TestRemove_BoundsDescriptors(t *testing.T) {
 			d.create(path, stepBytes)
 			d.must(d.fs.Remove(path))
 		}
-		if held := int64(d.freer.count()); held != openFilesMax() {
+		if held := int64(len(d.freer.list())); held != openFilesMax() {
 			t.Errorf("%d files are open, want %d", held, openFilesMax())
 		}
 		if !d.freer.FreeAll() || d.freer.FreeAll() {
