@@ -100,6 +100,11 @@ func openFilled(t *testing.T, o oncelog.Options, config oncelog.TopicConfig) *on
 	s, err := oncelog.Open("data", o)
 	must(t, err)
 	t.Cleanup(func() { must(t, s.Close(context.Background())) })
+	fill(t, s, config)
+	return s
+}
+
+func fill(t *testing.T, s *oncelog.Store, config oncelog.TopicConfig) {
 	config.SegmentBytes = segmentBytes
 	must(t, s.CreateTopic(t.Context(), old.Topic, config))
 	large := batchOf(t, 1<<20-200)
@@ -107,7 +112,6 @@ func openFilled(t *testing.T, o oncelog.Options, config oncelog.TopicConfig) *on
 		_, err := s.Append(t.Context(), old, large, oncelog.AppendOptions{})
 		must(t, err)
 	}
-	return s
 }
 
 func deleteSegment(s *oncelog.Store) error {
