@@ -340,11 +340,11 @@ func (c *Catalog) emptyJournal(ctx context.Context) error {
 	if j == nil || !j.HasFile() {
 		return nil
 	}
-	if err := c.space.freeAtPace(ctx); err != nil { // the other half
+	if err := c.space.free(ctx); err != nil { // the other half
 		return vfs.NoSpace(err)
 	}
 	j.CloseHalf()
-	return vfs.NoSpace(c.space.freeAtPace(ctx))
+	return vfs.NoSpace(c.space.free(ctx))
 }
 
 // eraseMapped has the logs release their slots of the mapped file, and erases that file.

@@ -47,23 +47,19 @@ func (s *journalSpace) hurry() (end func()) {
 	return func() { s.waiters.Add(-1) }
 }
 
-// free is freeAtPace at full speed. It also speeds up the goroutine that may be freeing the half already.
-func (s *journalSpace) free(ctx context.Context) error {
-	defer s.hurry()()
-	return s.freeAtPace(ctx)
-}
-
-// freeAtPace makes the checkpoints that free the closed half of the journal, if there is one.
+// free makes the checkpoints that free the closed half of the journal, if there is one. They run at
+// full speed, and so do those of the goroutine that may be freeing the half already.
 // What a failed partition cannot checkpoint goes to the rescue file. If the disk is full or
 // no descriptor is left, the half stays as it is, and is tried again. Any other failure ends
 // the journal, and with it appends of the whole store.
-func (s *journalSpace) freeAtPace(ctx context.Context) error {
+func (s *journalSpace) free(ctx context.Context) error {
+	defer s.hurry()()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.freeLocked(ctx)
 }
 
-// freeLocked is freeAtPace with mu held.
+// freeLocked is free with mu held, and at the pace unless a caller hurries it.
 func (s *journalSpace) freeLocked(ctx context.Context) error {
 	c := s.c
 	j := c.journal()

@@ -81,3 +81,30 @@ func TestCheckpoint_YieldsUnlessJournalFills(t *testing.T) {
 		})
 	}
 }
+
+// A removal may wait for two erasures with two checkpoints each. At the pace, those would take most of the time that the
+// promise leaves for the work.
+func TestCheckpoint_ErasureRunsAtFullSpeed(t *testing.T) {
+	const partitions = 64
+	synctest.Test(t, func(t *testing.T) {
+		slow := &slowSyncs{Wrapper: vfs.Wrapper{FS: vfs.NewMem()}}
+		s, err := oncelog.Open("data", oncelog.Options{FS: slow, JournalBytes: 16 << 20, RecoveryParallelism: 8})
+		must(t, err)
+		must(t, s.CreateTopic(t.Context(), "load", oncelog.TopicConfig{Partitions: partitions}))
+		must(t, s.CreateTopic(t.Context(), old.Topic, oncelog.TopicConfig{}))
+		small := batchOf(t, 100)
+		_, err = s.Append(t.Context(), old, small, oncelog.AppendOptions{})
+		must(t, err)
+		must(t, s.DeleteTopic(t.Context(), old.Topic))
+		time.Sleep(4800 * time.Millisecond) // The erasure begins after five seconds.
+		for i := range 400 {
+			_, err := s.Append(t.Context(), oncelog.TopicPartition{Topic: "load", Index: int32(i % partitions)}, small, oncelog.AppendOptions{})
+			must(t, err)
+			time.Sleep(time.Millisecond)
+		}
+		if all, crowded := slow.all.Load(), slow.crowded.Load(); crowded < all/2 || all < partitions {
+			t.Errorf("%d of %d syncs began beside two others", crowded, all)
+		}
+		must(t, s.Close(context.Background()))
+	})
+}
