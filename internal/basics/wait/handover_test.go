@@ -57,11 +57,13 @@ func TestHandover_FailedTryLockDecidesNothing(t *testing.T) {
 // be handed to one that has unlocked before a later holder has made the work possible.
 func TestHandover_NotToEarlierHolder(t *testing.T) {
 	var h Handover
-	for range 20_000 {
+	round := 0 // guarded by h
+	for round < 20_000 {
 		handedOver := make(chan bool)
 		h.Lock()
 		go func() {
 			h.Lock()
+			round++
 			h.Unlock()
 			isLocked := h.LockOrHandOver()
 			if isLocked {
