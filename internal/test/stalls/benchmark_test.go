@@ -117,7 +117,7 @@ func BenchmarkManyPartitions(b *testing.B) {
 	})
 }
 
-// load appends to the partitions of one topic in turn, in a store on the disk.
+// load spreads its appends evenly over the partitions of one topic, in a store on the disk.
 type load struct {
 	b          *testing.B
 	dir        string
