@@ -59,6 +59,9 @@ const (
 	pacedIntervalShare = 4
 	// pacedPressure is the pressure of the journal at which it has begun them, however early that is.
 	pacedPressure = 0.6
+	// pacedLead is how far the appends may get ahead of a rate that fills the journal's half in the paced time. At such
+	// a load, syncs that are spread out slow down more flushes than syncs that run together, which lowers the capacity.
+	pacedLead = 0.1
 )
 
 // checkpointEach is inParallel for the logs of a checkpoint, whose syncs yield to the flushes of appends.
@@ -87,10 +90,12 @@ func (c *Catalog) dueShare(elapsed time.Duration, flushed int64) float64 {
 	}
 	// The bytes count even without a journal file, because a cluster node measures its disk only between checkpoints.
 	pressure := float64(flushed) / float64(c.o.JournalBytes/2)
+	timeShare := float64(elapsed) / float64(limit)
+	lead := pressure - timeShare
 	if j := c.journal(); j != nil {
 		pressure = max(pressure, j.Pressure())
 	}
-	return min(max(pressure/pacedPressure, float64(elapsed)/float64(limit)), 1)
+	return min(max(pressure/pacedPressure, timeShare, lead/pacedLead), 1)
 }
 
 // recordPoints writes the points of all partitions, as Checkpoints.Write does, and then lets the
