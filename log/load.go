@@ -216,6 +216,9 @@ func (p *loader) dropEntries() error {
 	segments := p.log.view.Load().segments[len(p.plan.Sealed):]
 	for i := range p.plan.Walked {
 		w := &p.plan.Walked[i]
+		if p.keepsIndexFiles() && w.EndsWithInFiles() {
+			segments[i].ContinueFiles(w.InFiles)
+		}
 		if p.log.o.ReadOnly { // The writer may remove the file, and the segments from which it could be rebuilt.
 			w.InFiles[segment.KindTxnIndex] = 0
 		}
@@ -225,6 +228,12 @@ func (p *loader) dropEntries() error {
 		w.Indexer, w.Txns = nil, nil
 	}
 	return nil
+}
+
+// keepsIndexFiles reports whether the index files of the last segment are durable, and Recover will not change them.
+func (p *loader) keepsIndexFiles() bool {
+	hasChanges := len(p.plan.Cuts)+len(p.plan.Rebuilt)+len(p.events) > 0 || p.plan.Listing.Pending()
+	return p.log.o.Clean && len(p.plan.Walked) == 1 && !hasChanges
 }
 
 // checkStart returns an error if recovery would delete all records because of a log start that the log has never

@@ -331,3 +331,31 @@ func TestIndexes_ReadOnlyLogOutlivesItsFiles(t *testing.T) {
 		t.Errorf("the removal is reported as damage: %v", reader.events)
 	}
 }
+
+// The first batch of a run gets no entry in the offset index, so a run with one batch only replaces the last entry of
+// the time index.
+func TestIndexes_FilesContinueAfterCleanStop(t *testing.T) {
+	for _, removed := range []string{"", ".index", ".timeindex", ".txnindex"} {
+		b := newDenseBed(t)
+		for range 3 {
+			b.reopen()
+			end := b.l.Frontiers().LogEnd
+			b.append(timed(1, denseEpoch+end))
+			b.reopen()
+			if removed != "" {
+				succeed(t, b.fs.Remove(b.pathOf(0, removed)))
+			}
+			b.append(transactional(batch.Producer{ID: 1}, int32(end/3), 1))
+			b.mark(batch.Producer{ID: 1}, false)
+			b.appendRounds(1)
+			b.reopen()
+			b.checkRound(end)
+			b.checkRound(end + 3)
+		}
+		b.checkRounds()
+		b.wantWholeFiles()
+		if removed == "" && slices.ContainsFunc(b.events, func(e Event) bool { return e.Kind == EventIndexRebuilt }) {
+			t.Errorf("an index was rebuilt: %v", b.events)
+		}
+	}
+}

@@ -69,6 +69,19 @@ type Walked struct {
 // Filed reports whether an index file of the segment was read, and had exactly these bytes.
 func (w *Walked) Filed(k segment.Kind, content []byte) bool { return w.filed[k] == sumOf(content) }
 
+// EndsWithInFiles reports whether the index files of a segment that was closed cleanly have only the entries of InFiles.
+// The time index may also have the entry that closing adds, if the Indexer will put one in its place.
+func (w *Walked) EndsWithInFiles() bool {
+	extra := func(k segment.Kind, entrySize int) int { return w.filed[k].size - w.InFiles[k]*entrySize }
+	if extra(segment.KindOffsetIndex, index.OffsetEntrySize) != 0 || extra(segment.KindTxnIndex, index.TxnEntrySize) != 0 {
+		return false
+	}
+	last, _ := w.Indexer.TimeIndex.Last()
+	hasLaterTime := w.Indexer.Times.Max.Timestamp > last.Timestamp
+	closing := extra(segment.KindTimeIndex, index.TimeEntrySize)
+	return closing == 0 || (closing == index.TimeEntrySize && hasLaterTime)
+}
+
 // RebuiltIndex is an index file that cannot be used.
 type RebuiltIndex struct {
 	File string

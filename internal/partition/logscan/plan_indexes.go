@@ -24,7 +24,7 @@ type loadedIndexes struct {
 
 // fileSum stands for the content of a file. The zero value stands for none.
 type fileSum struct {
-	known bool
+	known bool // After a clean stop, only size is set.
 	size  int
 	hash  uint64
 }
@@ -52,6 +52,8 @@ func (p *planner) readIndexes(f segment.SegmentFiles, point int64) (x loadedInde
 			return x, err
 		} else if err == nil && !p.walk.Source.Clean {
 			x.filed[k] = sumOf(bytes[k])
+		} else if err == nil {
+			x.filed[k].size = len(bytes[k])
 		}
 	}
 	x.offsets = index.LoadOffset(f.Base, bytes[segment.KindOffsetIndex], point, f.Size)

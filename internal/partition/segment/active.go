@@ -160,6 +160,9 @@ func (s *Segment) ForAppends(f SegmentFiles, limit int64, later bool) (*Segment,
 		return nil, err
 	}
 	n.inherit(h.filedOffsets, h.filedTxns)
+	if !s.wrong.Load() {
+		n.active.written = s.active.written
+	}
 	return n, nil
 }
 

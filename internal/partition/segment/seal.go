@@ -109,13 +109,25 @@ func (s *Segment) CreateIndexes() error {
 	return nil
 }
 
+// ContinueFiles lets FlushIndexes add to the index files of a segment that was just opened, so that its cost does not
+// depend on their size. The files must be durable, and must have exactly so many entries. Only the time index may
+// have one more, from EndTimes. The next entry overwrites that one, which neither recovery nor a reader of an unsealed
+// segment uses, because it lies beyond the offset index.
+func (s *Segment) ContinueFiles(entries [KindSnapshot]int) {
+	for k, n := range entries {
+		if n > 0 { // Otherwise the file may be missing.
+			s.active.written[k] = n
+		}
+	}
+}
+
 // FlushIndexes writes the missing entries to the index files of the active segment and
 // syncs them, but not the directory. Entries of batches that a crash loses do no harm,
-// because recovery ignores entries above the recovery point. A file from before the
-// segment was opened is replaced, and never truncated or overwritten, because a reader in
-// this or another process may have mapped it. After ErrNoSpace another call writes the
-// rest. Only one call at a time is allowed. Checkpoints call it during appends. Old
-// entries leave memory once they are written.
+// because recovery ignores entries above the recovery point. Without ContinueFiles, a
+// file from before the segment was opened is replaced, and never truncated or overwritten,
+// because a reader in this or another process may have mapped it. After ErrNoSpace another
+// call writes the rest. Only one call at a time is allowed. Checkpoints call it during appends.
+// Old entries leave memory once they are written.
 func (s *Segment) FlushIndexes() error {
 	a := s.active
 	if s.wrong.Swap(false) {
@@ -137,10 +149,14 @@ func (s *Segment) FlushIndexes() error {
 	if h == nil {
 		return ErrGone
 	}
-	if err := s.flushIndex(KindTimeIndex, h.filedOffsets, times, h.Times.AppendTo); err != nil {
-		return err
+	err := s.flushIndex(KindTimeIndex, h.filedOffsets, times, h.Times.AppendTo)
+	if err == nil {
+		err = s.flushIndex(KindOffsetIndex, h.filedOffsets, offsets, h.Offsets.AppendTo)
 	}
-	if err := s.flushIndex(KindOffsetIndex, h.filedOffsets, offsets, h.Offsets.AppendTo); err != nil {
+	if errors.Is(err, errCannotGrow) {
+		return s.FlushIndexes()
+	}
+	if err != nil {
 		return err
 	}
 	return s.dropOffsets(h, a.written)
@@ -160,7 +176,11 @@ func (s *Segment) FlushTxnIndex() (bool, error) {
 		return false, ErrGone
 	}
 	before := a.written[KindTxnIndex]
-	if err := s.flushIndex(KindTxnIndex, h.filedTxns, h.Txns.Len(), h.Txns.AppendTo); err != nil {
+	err := s.flushIndex(KindTxnIndex, h.filedTxns, h.Txns.Len(), h.Txns.AppendTo)
+	if errors.Is(err, errCannotGrow) {
+		return s.FlushTxnIndex()
+	}
+	if err != nil {
 		return true, err
 	}
 	return a.written[KindTxnIndex] != before, s.dropTxns(h, a.written[KindTxnIndex])
@@ -179,7 +199,8 @@ func (s *Segment) flushIndex(k Kind, f *filed, inMemory int, appendTo func(dst [
 	var err error
 	switch {
 	case a.written[k] > 0:
-		if err = s.growIndex(k, entries, int64(from*entrySize)); errors.Is(err, errIndexUnsynced) {
+		err = s.growIndex(k, entries, int64(from*entrySize))
+		if errors.Is(err, errIndexUnsynced) || errors.Is(err, errCannotGrow) {
 			a.written[k] = -1 // the next call writes a new file
 		}
 	case k == KindTxnIndex && n == 0: // an empty file is not created, but an outdated one is emptied
@@ -200,9 +221,15 @@ func (s *Segment) flushIndex(k Kind, f *filed, inMemory int, appendTo func(dst [
 // errIndexUnsynced marks the failed sync of an index file, after which that file cannot be made durable.
 var errIndexUnsynced = errors.New("the index is not durable")
 
-// growIndex appends entries at pos to an index file that this segment has written.
+// errCannotGrow means that an index file was removed or belongs to another user, so it must be replaced.
+var errCannotGrow = errors.New("the index cannot be opened for writing")
+
+// growIndex writes entries at pos, after those that an index file is known to have.
 func (s *Segment) growIndex(k Kind, entries []byte, pos int64) error {
 	f, err := s.env.FS.OpenFile(s.Path(k), os.O_RDWR, 0)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
+		return errCannotGrow
+	}
 	if err != nil {
 		return err
 	}

@@ -79,6 +79,16 @@ func measureAged(t *testing.T, size int) map[cost]int64 {
 	a.open()
 	check(a.s.Close(t.Context()))
 	a.count("a start after a clean stop", a.open)
+	a.count("short runs that append", func() {
+		for run := range 3 {
+			for range run + 1 {
+				a.clock.add(time.Millisecond)
+				a.add(dense)
+			}
+			check(a.s.Close(t.Context()))
+			a.open()
+		}
+	})
 	check(a.s.CreateTopic(t.Context(), "t", oncelog.TopicConfig{Partitions: size * 30, Durability: oncelog.DurabilityOS}))
 	a.trickle(1)
 	a.pass(time.Hour, time.Minute)
