@@ -101,6 +101,10 @@ func (p startPass) prepare(ctx context.Context, all []startMove, places []int, l
 	skipped := make([]bool, len(places))
 	p.each(len(places), func(k int) {
 		m := &all[places[k]]
+		m.err = ctx.Err() // A lock that is free would not notice the end of ctx.
+		if m.err != nil {
+			return
+		}
 		if w := m.log.o.Workers; w != nil && w.room.IsShort() {
 			oneAtATime.Lock()
 			defer oneAtATime.Unlock()
