@@ -36,6 +36,9 @@ type eraser struct {
 	tasks                  work.Tasks // those three
 	requests               atomic.Int64
 
+	hasBegun atomic.Bool   // The task segments has got past its delay since the store was opened.
+	closing  chan struct{} // closed by finish, which takes over from that task
+
 	// Only the task segments uses these.
 	erased   map[*log.Log]int64 // no segment of the log has a record below this offset
 	retrying bool               // the last run has left work, for which the next one waits only briefly
@@ -68,7 +71,7 @@ const (
 )
 
 func newEraser(o *Options, r *registry, c *cleaner.Cleaner, store eraserStore) *eraser {
-	e := &eraser{o: o, registry: r, cleaner: c, store: store}
+	e := &eraser{o: o, registry: r, cleaner: c, store: store, closing: make(chan struct{})}
 	e.copies = eraseTask(e.eraseCopies)
 	e.segments = eraseTask(e.eraseSegments)
 	e.cuts = eraseTask(e.eraseCuts)
@@ -176,9 +179,8 @@ type shortened struct {
 
 // eraseSegments erases the records below the log starts. With the cleaner disabled it rewrites no
 // segment, and only removes whole ones.
-func (e *eraser) eraseSegments(ctx context.Context) (pause time.Duration) {
+func (e *eraser) eraseSegments(ctx context.Context) time.Duration {
 	due := e.shortened()
-	e.waits.keepOnly(due)
 	if len(due) == 0 {
 		return 0
 	}
@@ -187,14 +189,42 @@ func (e *eraser) eraseSegments(ctx context.Context) (pause time.Duration) {
 	if e.retrying {
 		delay = min(eraseDelay, delay)
 	}
-	if e.retrying = e.sleep(ctx, delay) != nil || e.o.retentionHeld(); e.retrying {
+	if !e.o.Manual {
+		select {
+		case <-time.After(delay):
+		case <-ctx.Done():
+		case <-e.closing:
+			return 0
+		}
+	}
+	return e.eraseShortened(ctx, due)
+}
+
+// finish erases the segments now, if the store was not open long enough for that. Call it only once.
+func (e *eraser) finish(ctx context.Context) {
+	if e.hasBegun.Load() {
+		return
+	}
+	close(e.closing)
+	if e.segments.Lock(ctx) != nil {
+		return
+	}
+	defer e.segments.Unlock()
+	e.eraseShortened(ctx, e.shortened())
+}
+
+// eraseShortened is eraseSegments after its delay.
+func (e *eraser) eraseShortened(ctx context.Context, due []shortened) (pause time.Duration) {
+	e.retrying = ctx.Err() != nil || e.o.retentionHeld()
+	if e.retrying {
 		e.segments.Wake()
 		return 0
 	}
+	e.hasBegun.Store(true)
 	failed := func(s shortened, err error) {
 		e.retrying = true
 		e.segments.Wake()
-		if errors.Is(err, cleaner.ErrBusy) || errors.Is(err, segment.ErrGone) || errors.Is(err, log.ErrClosed) {
+		if ctx.Err() != nil || errors.Is(err, cleaner.ErrBusy) || errors.Is(err, segment.ErrGone) || errors.Is(err, log.ErrClosed) {
 			return
 		}
 		if !errors.Is(err, log.ErrNoSpace) || e.waits.add(s, err) { // A wait for space is reported once.
@@ -331,6 +361,7 @@ func (e *eraser) shortened() (list []shortened) {
 		}
 	}
 	e.erased = erased
+	e.waits.keepOnly(list)
 	return list
 }
 

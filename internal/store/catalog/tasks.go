@@ -21,6 +21,8 @@ type tasks struct {
 	// The tasks of upkeep that other parts wake.
 	sweep, deferred *work.Task
 
+	retention *work.Task // the first task of removal
+
 	mayBeOverdue bool // earlier runs have left partitions, and the options do not turn retention off
 }
 
@@ -37,8 +39,9 @@ func (c *Catalog) declareTasks() {
 		t.sweep,
 		t.deferred,
 	)
+	t.retention = &work.Task{Name: "retention", Interval: c.o.RetentionInterval, OnlyIfDue: true, IsOverdue: c.IsRemovalOverdue, Run: work.Infallible(c.retain)}
 	t.removal = c.Own(
-		&work.Task{Name: "retention", Interval: c.o.RetentionInterval, OnlyIfDue: true, IsOverdue: c.IsRemovalOverdue, Run: work.Infallible(c.retain)},
+		t.retention,
 		&work.Task{Name: "compaction", Interval: c.cleaner.Interval(), IsOverdue: c.IsRemovalOverdue, Run: work.Infallible(c.CompactDue)},
 	)
 	t.removal = append(t.removal, c.eraser.tasks...)
@@ -100,8 +103,19 @@ func (c *Catalog) isOverdue(chosen func(*partition) bool) bool {
 	})
 }
 
-// Finish runs retention and compaction if they are overdue, until ctx ends. Call it before Close.
-func (c *Catalog) Finish(ctx context.Context) { c.tasks.removal.Finish(ctx) }
+// IsErasureOverdue reports whether this run has appended or removed records, so that Finish must erase what is deleted.
+func (c *Catalog) IsErasureOverdue() bool {
+	return (c.tasks.mayBeOverdue && c.Removals() > 0) || c.IsRemovalOverdue()
+}
+
+// Finish runs retention, erasure and compaction if they are overdue, until ctx ends. Call it once, before Close.
+func (c *Catalog) Finish(ctx context.Context) {
+	work.Tasks{c.tasks.retention}.Finish(ctx) // It comes first, because the others may take all the time.
+	if c.IsErasureOverdue() {
+		c.eraser.finish(ctx)
+	}
+	c.tasks.removal.Finish(ctx)
+}
 
 // help takes the steps that an append may be waiting for. It calls their functions and not the tasks, because
 // the append may itself belong to a run of a task.

@@ -226,3 +226,28 @@ func TestShortRun_OwnLog(t *testing.T) {
 		}
 	}
 }
+
+// The second run begins with an erasure that waits for its delay, and knows only the first log start.
+func TestShortRun_ErasesDeletedRecords(t *testing.T) {
+	forEachOldStore(t, func(b *oldStore) {
+		for run := range int64(2) {
+			b.run(func(s *oncelog.Store) {
+				mustAppend(b.t, s, partition(0), secret)
+				b.write(s)
+			})
+			files := &erasing{t: b.t, mem: b.o.FS.(*vfs.Mem)}
+			if files.holding("data") == nil {
+				b.t.Fatal("no file has the value before its deletion")
+			}
+			began := time.Now()
+			b.run(func(s *oncelog.Store) {
+				synctest.Wait()
+				must(must(s.Find(partition(0))).DeleteRecords(b.t.Context(), 2*run+1))
+			})
+			files.checkErased(nil)
+			if took := time.Since(began); took > time.Second {
+				b.t.Errorf("the run has taken %v", took)
+			}
+		}
+	})
+}
