@@ -20,12 +20,13 @@ const (
 	writers          = 64
 	appendBytes      = 1 << 10
 	appendsPerSecond = 20_000
+	fewPartitions    = 4
 	manyPartitions   = 1000
 	// roundTime is long enough for several checkpoints of the journal.
 	roundTime = 4 * time.Second
 )
 
-// BenchmarkFreeing reports the longest append to one topic while another one loses 2 GiB.
+// BenchmarkFreeing reports the latency of appends to one topic, before and while another one loses 2 GiB.
 func BenchmarkFreeing(b *testing.B) {
 	old := oncelog.TopicPartition{Topic: "old"}
 	b.Run("by=retention", func(b *testing.B) {
@@ -43,9 +44,10 @@ func BenchmarkFreeing(b *testing.B) {
 func benchmarkFreeing(b *testing.B, old oncelog.TopicPartition, remove func(*oncelog.Store) error) {
 	const batchesOfSegment = 1024
 	large := batchOf(b, 1<<20-200)
-	var longest, took time.Duration
+	var alone, beside []time.Duration
+	var took time.Duration
 	for b.Loop() {
-		l := newLoad(b, 4)
+		l := newLoad(b, fewPartitions)
 		must(b, l.store.CreateTopic(b.Context(), old.Topic, oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete}))
 		for range 2*batchesOfSegment + 2 {
 			_, err := l.store.Append(b.Context(), old, large, oncelog.AppendOptions{NoWait: true})
@@ -53,6 +55,7 @@ func benchmarkFreeing(b *testing.B, old oncelog.TopicPartition, remove func(*onc
 		}
 		must(b, l.store.Sync(b.Context()))
 		time.Sleep(time.Second) // The store syncs and seals what it has written.
+		alone = append(alone, l.forOneRound()...)
 		times := l.atFixedRate(func() {
 			began := time.Now()
 			must(b, remove(l.store))
@@ -64,12 +67,21 @@ func benchmarkFreeing(b *testing.B, old oncelog.TopicPartition, remove func(*onc
 			}
 			took += time.Since(began)
 		})
-		longest = max(longest, slices.Max(times))
+		beside = append(beside, times...)
 		l.close()
 	}
-	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(milliseconds(longest), "max-ms")
+	reportLatencies(b, "alone", alone)
+	reportLatencies(b, "beside", beside)
 	b.ReportMetric(milliseconds(took)/float64(b.N), "freeing-ms")
+}
+
+// reportLatencies reports the latencies of appends that have run alone, or beside other work.
+func reportLatencies(b *testing.B, side string, times []time.Duration) {
+	slices.Sort(times)
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(milliseconds(times[len(times)/2]), "p50-"+side+"-ms")
+	b.ReportMetric(milliseconds(times[len(times)*99/100]), "p99-"+side+"-ms")
+	b.ReportMetric(milliseconds(times[len(times)-1]), "max-"+side+"-ms")
 }
 
 // hasLargeFile reports whether a partition has a full segment, or the process a removed one that is still open.
@@ -91,19 +103,21 @@ func hasLargeFile(b *testing.B, dir string, tp oncelog.TopicPartition) bool {
 }
 
 // BenchmarkManyPartitions reports the latency of appends at a fixed rate, and the throughput at full load, while the
-// journal's checkpoints sync 1,000 partitions.
+// journal's checkpoints sync 1,000 partitions. The appends that run alone go to a store with few partitions.
 func BenchmarkManyPartitions(b *testing.B) {
 	b.Run("load=fixed", func(b *testing.B) {
-		l := newLoad(b, manyPartitions)
-		defer l.close()
-		var times []time.Duration
-		for b.Loop() {
-			times = append(times, l.atFixedRate(func() { time.Sleep(roundTime) })...)
+		round := func(partitions int) []time.Duration {
+			l := newLoad(b, partitions)
+			defer l.close()
+			return l.forOneRound()
 		}
-		slices.Sort(times)
-		b.ReportMetric(0, "ns/op")
-		b.ReportMetric(milliseconds(times[len(times)/2]), "p50-ms")
-		b.ReportMetric(milliseconds(times[len(times)*99/100]), "p99-ms")
+		var alone, beside []time.Duration
+		for b.Loop() {
+			alone = append(alone, round(fewPartitions)...)
+			beside = append(beside, round(manyPartitions)...)
+		}
+		reportLatencies(b, "alone", alone)
+		reportLatencies(b, "beside", beside)
 	})
 	b.Run("load=full", func(b *testing.B) {
 		l := newLoad(b, manyPartitions)
@@ -166,6 +180,9 @@ func (l *load) atFullLoad(d time.Duration) int64 {
 	group.Wait()
 	return appends.Load()
 }
+
+// forOneRound is atFixedRate without other work.
+func (l *load) forOneRound() []time.Duration { return l.atFixedRate(func() { time.Sleep(roundTime) }) }
 
 // atFixedRate appends until beside returns. It returns the latency of each append from the time at which it was due,
 // so that a stall also counts for the appends that could not begin.
