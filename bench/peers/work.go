@@ -43,7 +43,7 @@ type work struct {
 }
 
 const (
-	roundBytes     = 256 << 20 // of a round of appends
+	roundBytes     = 1 << 30 // of a round of appends
 	sustainedBytes = 2 << 30
 	readBytes      = 64 << 20
 	diskMost       = 12 << 30
