@@ -28,7 +28,7 @@ rounds, run this on an idle machine: oncelog bench suite standard --only `
 func suiteText(r *bench.Report, goals bool) string {
 	var b strings.Builder
 	suiteLine(&b, "MEASURED", "RESULT", "REFERENCE", "SHARE", "")
-	suiteLine(&b, "", "oncelog", "bare program", "of that", "")
+	suiteLine(&b, "", "oncelog", "program", "of that", "")
 	noisy := "" // the first group with a noisy row
 	for _, p := range bench.Promises() {
 		rows := slices.DeleteFunc(slices.Clone(r.Rows), func(row bench.Row) bool {
