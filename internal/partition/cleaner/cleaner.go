@@ -47,8 +47,13 @@ type Store interface {
 	Target(storage.TopicPartition) (Target, bool)
 	// Cleaned returns the first dirty offset that was recorded, or 0.
 	Cleaned(Target) int64
-	// SetCleaned records the first dirty offset durably.
-	SetCleaned(t Target, offset int64) error
+	// SetCleaned records the first dirty offset durably. With mayDefer, a higher offset takes effect at once, and
+	// becomes durable with the next write.
+	SetCleaned(t Target, offset int64, mayDefer bool) error
+	// WriteCleaned makes the deferred offsets durable.
+	WriteCleaned() error
+	// Checkpoint tries to record the points of some logs with one write, which Log.Secure then need not repeat.
+	Checkpoint(context.Context, []storage.TopicPartition)
 	// InCluster reports whether other nodes have copies of the logs, and clean them too.
 	InCluster() bool
 	// SettledElsewhere returns the lowest result of Cleaner.Settled on those nodes, or 0 if one is not known.
@@ -68,6 +73,8 @@ type Cleaner struct {
 	clock     *clock.Clock
 	turns     chan struct{}      // holds a value for each run
 	bandwidth *bandwidth.Limiter // nil: no fixed limit
+
+	offsets offsetWriter
 
 	mu sync.Mutex // leaf
 	// Guarded by mu.
@@ -217,6 +224,10 @@ func (c *Cleaner) leave(l Log) {
 
 // Compact cleans a log now, as soon as other runs allow it.
 func (c *Cleaner) Compact(ctx context.Context, t Target, req Request) (Result, error) {
+	return c.compact(ctx, t, req, false)
+}
+
+func (c *Cleaner) compact(ctx context.Context, t Target, req Request, inLook bool) (Result, error) {
 	leave, err := c.enter(ctx, t.Log)
 	if err != nil {
 		return Result{}, err
@@ -224,9 +235,9 @@ func (c *Cleaner) Compact(ctx context.Context, t Target, req Request) (Result, e
 	defer leave()
 	t.Policy = t.Policy.withDefaults()
 	if req.DryRun {
-		return c.clean(ctx, t, req)
+		return c.clean(ctx, t, req, inLook)
 	}
-	res, err := c.clean(ctx, t, req)
+	res, err := c.clean(ctx, t, req, inLook)
 	c.update(t.Log, func(h *history) {
 		c.metrics.ReadBytes += res.BytesRead
 		c.metrics.FreedBytes += max(res.BytesBefore-res.BytesAfter, 0)

@@ -36,7 +36,8 @@
 //  4. For each group of segments, oldest first, write and sync the replacement as .cleaned, and remove the
 //     snapshots below its end. Rename the indexes and then the .log to .swap. Remove the old files, and rename
 //     the .log and then the indexes into place. Sync the directory between these steps.
-//  5. Record the first dirty offset in cleaner-offset-checkpoint.
+//  5. Record the first dirty offset in cleaner-offset-checkpoint. The runs of a look share these writes, unless an
+//     offset falls. A crash before the write only makes the cleaner repeat its rounds.
 //
 // oncelog.compacted rises before a swap, so that recovery knows what may have changed.
 // cleaner-offset-checkpoint rises after the round, because raising it early could remove a tombstone before the

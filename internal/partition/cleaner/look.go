@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/oncelog/oncelog/log/storage"
@@ -12,6 +13,7 @@ import (
 // Look cleans the logs that are due, the dirtiest first, and returns when all its runs have ended. It
 // reports failures as events.
 func (c *Cleaner) Look(ctx context.Context) {
+	defer c.offsets.flush(c.store)
 	due := c.due(ctx, nil)
 	if c.options.Parallelism > 1 && len(due) > 0 {
 		c.cleanTogether(ctx, due)
@@ -53,11 +55,11 @@ func (c *Cleaner) cleanTogether(ctx context.Context, due []storage.TopicPartitio
 
 func (c *Cleaner) cleanDue(ctx context.Context, p storage.TopicPartition) {
 	if t, still := c.store.Target(p); still && ctx.Err() == nil {
-		_, _ = c.Compact(ctx, t, Request{}) // its error is in the history, and was reported
+		_, _ = c.compact(ctx, t, Request{}, true) // its error is in the history, and was reported
 	}
 }
 
-// due returns the partitions that are due and not running, the dirtiest first.
+// due returns the partitions that are due and not running, the dirtiest first. It gives them a shared checkpoint.
 func (c *Cleaner) due(ctx context.Context, running map[storage.TopicPartition]bool) (due []storage.TopicPartition) {
 	targets, ratios := c.store.Targets(), map[storage.TopicPartition]float64{}
 	c.forgetOthers(targets)
@@ -73,5 +75,38 @@ func (c *Cleaner) due(ctx context.Context, running map[storage.TopicPartition]bo
 		}
 	}
 	slices.SortStableFunc(due, func(a, b storage.TopicPartition) int { return cmp.Compare(ratios[b], ratios[a]) })
+	if len(due) > 1 {
+		c.store.Checkpoint(ctx, due)
+	}
 	return due
+}
+
+// writePause is the least time between two writes of raised offsets in the middle of a look.
+const writePause = 5 * time.Second
+
+// offsetWriter makes the runs of a look share the writes of the file that has all first dirty offsets.
+type offsetWriter struct {
+	mu   sync.Mutex // held during a write, before the locks of the store
+	next int64      // ms: offsets are deferred until then
+}
+
+// set records the first dirty offset of a run. The first run of a look writes the file, and so reports its errors.
+func (w *offsetWriter) set(r *run, offset int64) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	now := r.cleaner.clock.Now()
+	mayDefer := r.inLook && now < w.next
+	err := r.cleaner.store.SetCleaned(r.Target, offset, mayDefer)
+	if err == nil && r.inLook && !mayDefer {
+		w.next = now + writePause.Milliseconds()
+	}
+	return err
+}
+
+// flush writes the deferred offsets.
+func (w *offsetWriter) flush(s Store) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	_ = s.WriteCleaned() // The next look tries again. A restart before that only repeats some cleaning.
+	w.next = 0
 }

@@ -33,6 +33,7 @@ type run struct {
 	Request
 	cleaner *Cleaner
 	ctx     context.Context
+	inLook  bool // Look has begun the run
 
 	pace    pace
 	filter  filter
@@ -46,8 +47,8 @@ const restartsMax = 8
 
 // clean runs rounds until everything is clean that may be cleaned at its start. After an error the
 // result has what was done until then.
-func (c *Cleaner) clean(ctx context.Context, t Target, req Request) (Result, error) {
-	r := &run{Target: t, Request: req, cleaner: c, ctx: ctx}
+func (c *Cleaner) clean(ctx context.Context, t Target, req Request, inLook bool) (Result, error) {
+	r := &run{Target: t, Request: req, cleaner: c, ctx: ctx, inLook: inLook}
 	r.pace = pace{ctx: ctx, limit: c.options.BytesPerSecond, bandwidth: c.bandwidth, progress: req.Progress}
 	defer r.filter.close()
 	began := time.Now()
@@ -162,7 +163,7 @@ func (r *run) round(s *State, from, limit int64) (int64, error) {
 		r.result.From = end
 	}
 	r.result.To = end
-	if err := c.store.SetCleaned(r.Target, end); err != nil {
+	if err := c.offsets.set(r, end); err != nil {
 		return end, err
 	}
 	return end, c.noteCleaned(r.ctx, &r.Target)

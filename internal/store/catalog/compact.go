@@ -29,6 +29,7 @@ type compaction struct {
 // compactionStore is what compaction needs of its catalog.
 type compactionStore interface {
 	emptyJournal(context.Context) error
+	checkpointSome(context.Context, []*partition) map[topic.Partition]error
 	Report(Event)
 }
 
@@ -93,11 +94,27 @@ func (k *compaction) target(tp topic.Partition) (t cleaner.Target, not string, e
 
 func (k *compaction) Cleaned(t cleaner.Target) int64 { return k.checkpoints.Cleaned(t.Partition) }
 
-func (k *compaction) SetCleaned(t cleaner.Target, offset int64) error {
-	return k.checkpoints.SetCleaned(t.Partition, offset, func() bool {
+func (k *compaction) SetCleaned(t cleaner.Target, offset int64, mayDefer bool) error {
+	set := k.checkpoints.SetCleaned
+	if mayDefer {
+		set = k.checkpoints.RaiseCleaned
+	}
+	return set(t.Partition, offset, func() bool {
 		p := k.registry.partitionMap.find(t.Partition)
 		return p != nil && p.log != nil && own(p.log).Cleaning() == t.Log
 	})
+}
+
+func (k *compaction) WriteCleaned() error { return k.checkpoints.WriteCleaned() }
+
+func (k *compaction) Checkpoint(ctx context.Context, due []topic.Partition) {
+	var list []*partition
+	for _, tp := range due {
+		if p := k.registry.partitionMap.find(tp); p != nil && p.log != nil {
+			list = append(list, p)
+		}
+	}
+	_ = k.store.checkpointSome(ctx, list) // Each run secures its own log, and reports the error.
 }
 
 func (k *compaction) EmptyJournal(ctx context.Context) error { return k.store.emptyJournal(ctx) }

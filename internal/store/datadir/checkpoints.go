@@ -46,6 +46,7 @@ type Checkpoints struct {
 	Replicated bool
 
 	cleanerMu sync.Mutex // held while the cleaner's checkpoint is written, before Mu
+	raised    bool       // cleaned has offsets above those in that file; guarded by cleanerMu
 
 	Mu      sync.Mutex // leaf
 	cleaner []byte     // content of the cleaner's checkpoint; nil: there is none

@@ -60,11 +60,50 @@ func (b *Checkpoints) Cleaned(p topic.Partition) int64 {
 // SetCleaned durably sets the first dirty offset of a partition; 0 removes it. It does nothing if
 // current, which may be nil, returns false: the name may belong to a later topic.
 func (b *Checkpoints) SetCleaned(p topic.Partition, offset int64, current func() bool) error {
+	return b.setCleaned(p, offset, current, false)
+}
+
+// RaiseCleaned is SetCleaned, but leaves a higher offset to the next write of the file. It writes a lower offset at
+// once, because the file must never count a dirty record as clean.
+func (b *Checkpoints) RaiseCleaned(p topic.Partition, offset int64, current func() bool) error {
+	return b.setCleaned(p, offset, current, true)
+}
+
+func (b *Checkpoints) setCleaned(p topic.Partition, offset int64, current func() bool, mayDefer bool) error {
 	b.cleanerMu.Lock()
 	defer b.cleanerMu.Unlock()
-	if current != nil && !current() || b.Cleaned(p) == offset {
+	if current != nil && !current() {
 		return nil
 	}
+	old := b.Cleaned(p)
+	if offset == old && (mayDefer || !b.raised) {
+		return nil
+	}
+	if offset < old || !mayDefer {
+		return b.writeCleanedLocked(checkpoint.OffsetEntry{Partition: p, Offset: offset})
+	}
+	b.Mu.Lock()
+	defer b.Mu.Unlock()
+	if b.cleaned == nil {
+		b.cleaned = map[topic.Partition]int64{}
+	}
+	b.cleaned[p] = offset
+	b.raised = true
+	return nil
+}
+
+// WriteCleaned makes the offsets of RaiseCleaned durable.
+func (b *Checkpoints) WriteCleaned() error {
+	b.cleanerMu.Lock()
+	defer b.cleanerMu.Unlock()
+	if !b.raised {
+		return nil
+	}
+	return b.writeCleanedLocked()
+}
+
+// writeCleanedLocked writes all offsets with some changes, which then take effect. The caller holds cleanerMu.
+func (b *Checkpoints) writeCleanedLocked(changes ...checkpoint.OffsetEntry) error {
 	if marked, _ := b.cleanerMark(); !marked {
 		if err := b.writeCleanerMark(""); err != nil {
 			return err
@@ -74,8 +113,11 @@ func (b *Checkpoints) SetCleaned(p topic.Partition, offset int64, current func()
 	b.Mu.Lock()
 	maps.Copy(next, b.cleaned)
 	b.Mu.Unlock()
-	if next[p] = offset; offset == 0 {
-		delete(next, p)
+	for _, e := range changes {
+		next[e.Partition] = e.Offset
+		if e.Offset == 0 {
+			delete(next, e.Partition)
+		}
 	}
 	content := renderCleaned(next)
 	if err := vfs.Replace(b.FS, filepath.Join(b.Dir, checkpoint.CleanerFile), content); err != nil {
@@ -84,6 +126,7 @@ func (b *Checkpoints) SetCleaned(p topic.Partition, offset int64, current func()
 	b.Mu.Lock()
 	defer b.Mu.Unlock()
 	b.cleaned, b.cleaner = next, content
+	b.raised = false
 	return nil
 }
 
