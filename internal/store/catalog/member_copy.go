@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"syscall"
+	"time"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/wait"
@@ -37,6 +38,8 @@ type target struct {
 	deleted  []*partition // whose topics the source has deleted before they were complete
 	isLast   bool         // no further plan follows
 	isBackup bool         // see CopyAsBackup
+
+	incoming map[topic.Partition]bool // durably recorded as behind; see catchUpAll
 }
 
 // Errors of a copy.
@@ -117,7 +120,7 @@ func (t *target) copy(ctx context.Context) (index uint64, err error) {
 			return 0, err
 		}
 	}
-	if err := t.each(func(i int, p *partition) error { return t.catchUp(ctx, i, p) }); err != nil {
+	if err := t.catchUpAll(ctx); err != nil {
 		return 0, err
 	}
 	if len(t.deleted) > 0 && !t.isLast {
@@ -317,6 +320,66 @@ func stepsTo(from, to *datadir.Manifest) (steps []*datadir.Change) {
 	}
 	maps.Copy(last.Properties, to.Properties)
 	return append(steps, last)
+}
+
+// A group has one of groupsMax shares of the plan, or groupSizeMin partitions. It ends early after groupTime.
+const (
+	groupsMax    = 16
+	groupSizeMin = 4
+	groupTime    = 5 * time.Second
+)
+
+// catchUpAll calls catchUp for all partitions, in groups. The empty partitions of a group share the writes that
+// surround a swap, because each write lists all partitions. After a crash, those of one group are copied again.
+func (t *target) catchUpAll(ctx context.Context) error {
+	planned := t.plan.Partitions
+	size := max(len(planned)/groupsMax+1, groupSizeMin)
+	var end int
+	var began time.Time
+	err := t.each(func(i int, p *partition) error {
+		if now := t.c.o.Log.Now(); i >= end || now.Sub(began) >= groupTime {
+			end = min(i+size, len(planned))
+			began = now
+			if err := t.beginGroup(planned[i:end]); err != nil {
+				return err
+			}
+		}
+		return t.catchUp(ctx, i, p)
+	})
+	return errors.Join(err, t.beginGroup(nil))
+}
+
+// beginGroup records the results of the last group, and records as behind the empty partitions of the next group
+// that are likely to be replaced. A complete member gets no such marks, because it may continue with entries.
+func (t *target) beginGroup(group []plannedPartition) error {
+	c, next := t.c, map[topic.Partition]bool{}
+	for _, planned := range group {
+		p := c.partitionMap.find(topic.Partition{Topic: planned.Topic, Index: planned.Index})
+		isEmpty := p != nil && !t.isDamaged(p) && p.log.Frontiers().LogEnd == 0
+		needsFiles := planned.Start > 0 || planned.Cleaned > 0
+		if isEmpty && needsFiles && t.NeedsCopy() {
+			next[p.Partition] = true
+		}
+	}
+	if len(next)+len(t.incoming) == 0 {
+		return nil
+	}
+	c.changeMu.Lock()
+	defer c.changeMu.Unlock()
+	t.incoming = nil
+	if c.closed.Load() {
+		return log.ErrClosed
+	}
+	err := c.checkpoints.WriteCleaned() // These offsets come first, because they explain the gaps in the new files.
+	if err == nil {
+		c.checkpoints.SetIncoming(next)
+		err = c.checkpoints.Write(context.Background(), false)
+	}
+	if err != nil {
+		return t.fail(err)
+	}
+	t.incoming = next
+	return nil
 }
 
 // catchUp brings a partition to the end that it has in the plan.
@@ -605,7 +668,10 @@ func (t *target) swap(p *partition, m datadir.StoredPartition, points log.Points
 	covered := covers(m, points, p)
 	c.checkpoints.AddDamage(p.Partition, datadir.Behind)
 	t.takeOut(p, fmt.Errorf("%s: %w", p.Partition, errBehind))
-	if err := c.checkpoints.Write(ctx, false); err != nil {
+	setCleaned := c.checkpoints.SetCleaned
+	if t.incoming[p.Partition] {
+		setCleaned = c.checkpoints.RaiseCleaned
+	} else if err := c.checkpoints.Write(ctx, false); err != nil {
 		return err
 	}
 	if err := c.forgetRefused(m); err != nil {
@@ -623,7 +689,7 @@ func (t *target) swap(p *partition, m datadir.StoredPartition, points log.Points
 		err = c.fs.SyncDir(c.dir)
 	}
 	if err == nil {
-		err = c.checkpoints.SetCleaned(p.Partition, cleaned, nil)
+		err = setCleaned(p.Partition, cleaned, nil)
 	}
 	if err != nil {
 		return err
@@ -638,6 +704,10 @@ func (t *target) swap(p *partition, m datadir.StoredPartition, points log.Points
 	t.pin(opened)
 	c.place(opened)
 	c.eraser.request() // the source may not have erased its deleted records yet
+
+	if t.incoming[p.Partition] { // The end of its group records it, and a rollback point keeps its old directory.
+		return nil
+	}
 	if err := c.checkpoints.Write(ctx, false); err != nil || !kept || !covered {
 		return err
 	}

@@ -27,7 +27,8 @@ type applied struct {
 	// incomplete is set if the manifest is not as of any entry, or index is not known.
 	incomplete bool
 	damage     map[topic.Partition]Damage
-	written    []byte // content of the file, as far as known to be durable
+	incoming   map[topic.Partition]bool // see SetIncoming
+	written    []byte                   // content of the file, as far as known to be durable
 }
 
 // Damage is why a partition of a member must be copied from another node. Greater is worse.
@@ -99,7 +100,11 @@ func (b *Checkpoints) renderAppliedLocked() []byte {
 		for _, n := range [...]int64{int64(tp.Index), p.RecoveryPoint, p.LogStart} {
 			out = strconv.AppendInt(append(out, ' '), n, 10)
 		}
-		out = append(append(append(out, ' '), damageNames[a.damage[tp]]...), '\n')
+		damage := a.damage[tp]
+		if a.incoming[tp] {
+			damage = Behind
+		}
+		out = append(append(append(out, ' '), damageNames[damage]...), '\n')
 	}
 	return append(append(out, checksum(out)...), '\n')
 }
@@ -195,6 +200,12 @@ func (b *Checkpoints) Verified(tp topic.Partition) (had bool) {
 // Healed removes the damage of a partition that was replaced by a copy. Set its points first.
 func (b *Checkpoints) Healed(tp topic.Partition) {
 	b.change(func(a *applied) { delete(a.damage, tp) })
+}
+
+// SetIncoming sets the partitions that the file lists as Behind, whatever Damage returns. A copy can then replace
+// their files without further writes. The caller must not change the map afterwards.
+func (b *Checkpoints) SetIncoming(partitions map[topic.Partition]bool) {
+	b.change(func(a *applied) { a.incoming = partitions })
 }
 
 // Damaged returns the partitions that have damage, in no order.
