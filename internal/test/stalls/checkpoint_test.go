@@ -49,10 +49,12 @@ func TestCheckpoint_YieldsUnlessJournalFills(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		interval time.Duration // between two appends
+		bytes    int
 		yields   bool
 	}{
-		{"light load", time.Millisecond, true},
-		{"heavy load", 50 * time.Microsecond, false},
+		{"light load", time.Millisecond, 100, true},
+		{"ahead of the clock", time.Millisecond, 3500, false},
+		{"heavy load", 50 * time.Microsecond, 100, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -60,7 +62,7 @@ func TestCheckpoint_YieldsUnlessJournalFills(t *testing.T) {
 				s, err := oncelog.Open("data", oncelog.Options{FS: slow, JournalBytes: 2 << 20, RecoveryParallelism: 8})
 				must(t, err)
 				must(t, s.CreateTopic(t.Context(), "load", oncelog.TopicConfig{Partitions: partitions}))
-				small := batchOf(t, 100)
+				small := batchOf(t, c.bytes)
 				waited := time.Duration(0)
 				for i := range 1000 {
 					began := time.Now()
