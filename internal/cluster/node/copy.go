@@ -118,6 +118,7 @@ func Backup(ctx context.Context, d protocol.Dialer, address, dir string, o oncel
 			}
 			s = watch(ctx, tasks{}, raw)
 			if peer, err = s.asPeer(tasks{}, request{Kind: kindBackup, From: -1}); err != nil {
+				s.close()
 				return nil, err
 			}
 		}

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -58,11 +60,32 @@ func (r *Replica) HasUnopened() bool { return r.member.HasUnopened() }
 // Restored returns how many batches Heal has restored in place since Open.
 func (r *Replica) Restored() int64 { return r.healer.Restored() }
 
-// backupAttempts limits how often a backup continues after its source has failed.
-const backupAttempts = 10
+const (
+	// backupAttempts limits how often a backup continues after its source has failed.
+	backupAttempts = 10
+	// restartMax is how long a backup waits for such a source to answer again.
+	restartMax = 30 * time.Second
+)
+
+// awaitSource waits until a source that has failed answers again, as it does after a restart.
+func awaitSource(ctx context.Context, p Peer) error {
+	deadline := time.Now().Add(restartMax)
+	for {
+		_, err := p.Cluster(ctx)
+		if err == nil {
+			return nil
+		}
+		if !time.Now().Before(deadline) {
+			return fmt.Errorf("it has not come back within %v, so start it or back up another node: %w", restartMax, err)
+		}
+		if err := wait.Sleep(ctx, time.Second); err != nil {
+			return err
+		}
+	}
+}
 
 // Backup copies what a source has into a new directory, as a plain store. It is written as
-// Store.Snapshot writes one. If the source fails and then answers again, as after a change of the leader, the
+// Store.Snapshot writes one. If the source fails and then answers again, as after a restart, the
 // backup keeps what it has, and continues to a later instant.
 //
 // Errors: oncelog.ErrSnapshotTarget; ErrDamaged if the source is; those of Copy.
@@ -89,7 +112,8 @@ func Backup(ctx context.Context, p Peer, dir string, o oncelog.Options) error {
 		}
 		_, err = r.member.CopyAsBackup(ctx, p)
 		for attempts := 1; errors.Is(err, catalog.ErrSourceFailed) && attempts < backupAttempts; attempts++ {
-			if _, silent := p.Cluster(ctx); silent != nil {
+			if silent := awaitSource(ctx, p); silent != nil {
+				err = fmt.Errorf("%w; %w", err, silent)
 				break
 			}
 			_, err = r.member.CopyAsBackup(ctx, p)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"testing"
+	"testing/synctest"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -107,6 +108,10 @@ func TestCopy_TopicsComeAndGoAllTheTime(t *testing.T) {
 
 // A source of release 0.6.0 fails in this way after a slow step of the target, or after a deletion.
 func TestBackup_ContinuesAfterSourceHasFailed(t *testing.T) {
+	synctest.Test(t, backUpFailingSources)
+}
+
+func backUpFailingSources(t *testing.T) {
 	failing := func(fails func(call int) bool, p Peer) Peer {
 		calls := 0
 		return func(ctx context.Context, request []byte) ([]byte, error) {
@@ -121,6 +126,9 @@ func TestBackup_ContinuesAfterSourceHasFailed(t *testing.T) {
 		c.newChurn()
 		backup := c.openBackup(func(p Peer) Peer { return failing(func(call int) bool { return call%4 == 0 }, p) })
 		wantEqual(backup, c.nodes[1].catchUp().store())
+		restarts := func(call int) bool { return call > 2 && call < 12 }
+		backup = c.openBackup(func(p Peer) Peer { return failing(restarts, p) })
+		wantEqual(backup, c.nodes[1].store())
 
 		for name, fails := range map[string]func(int) bool{
 			"is gone":         func(call int) bool { return call > 2 },
