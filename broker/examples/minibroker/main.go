@@ -31,7 +31,7 @@ var apis = []api{
 	{ApiKey: kmsg.ApiVersions.Int16(), MaxVersion: 3},
 	{ApiKey: kmsg.Metadata.Int16(), MinVersion: 1, MaxVersion: 6},
 	{ApiKey: kmsg.FindCoordinator.Int16(), MaxVersion: 3},
-	{ApiKey: kmsg.Produce.Int16(), MinVersion: 3, MaxVersion: 12},
+	{ApiKey: kmsg.Produce.Int16(), MaxVersion: 12}, // Without version 0, kcat does not compress. Append refuses old formats.
 	{ApiKey: kmsg.Fetch.Int16(), MinVersion: 4, MaxVersion: 11},
 	{ApiKey: kmsg.ListOffsets.Int16(), MinVersion: 1, MaxVersion: 3},
 	{ApiKey: kmsg.InitProducerID.Int16(), MaxVersion: 4},
