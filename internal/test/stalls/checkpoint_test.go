@@ -53,7 +53,7 @@ func TestCheckpoint_YieldsUnlessJournalFills(t *testing.T) {
 		yields   bool
 	}{
 		{"light load", time.Millisecond, 100, true},
-		{"ahead of the clock", time.Millisecond, 3500, false},
+		{"ahead of the clock", 500 * time.Microsecond, 3500, false},
 		{"heavy load", 50 * time.Microsecond, 100, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
