@@ -35,9 +35,9 @@ func (b *Buffer) Forget() {
 }
 
 // Evict releases the chunks that end at or below a position, including bytes that are not in
-// the file. Reads of those return reason from then on. It reports whether no memory is left.
-// It is for a Pool and a log that has failed: the journal has the bytes, and nothing is
-// written back any more. Appender only.
+// the file. Reads of those and every WriteBack return reason from then on. It reports whether
+// no memory is left. It is for a Pool and a log that has failed: the journal has the bytes.
+// Appender only.
 func (b *Buffer) Evict(below int64, reason error) bool {
 	if b == nil {
 		return true
@@ -49,6 +49,8 @@ func (b *Buffer) Evict(below int64, reason error) bool {
 	for _, c := range b.chunks.load() {
 		if due(c) && !c.drained() && b.evicted.Load() == nil {
 			b.evicted.Store(&evicted{from: c.start + c.written.Load(), reason: reason})
+			// A flush that began before the failure would otherwise find nothing to write, and count the bytes as synced.
+			b.failed = reason
 		}
 	}
 	b.dropIf(due)

@@ -43,3 +43,17 @@ func TestEvict_AfterFailedWrite(t *testing.T) {
 		t.Errorf("%d bytes are still in use", held)
 	}
 }
+
+// A log can fail for a reason that its buffer has not seen, while a flush is about to write it back.
+func TestEvict_WriteBackFailsAfterwards(t *testing.T) {
+	buffer := New(openFile(t, vfs.NewMem(), "segment"), identity(1))
+	size := int64(len(fill(t, buffer, NewPool(4<<20), 10_000, 1234)))
+	reason := errors.New("evicted")
+	buffer.Evict(math.MaxInt64, reason)
+	if _, err := buffer.WriteBack(size); err != reason {
+		t.Errorf("WriteBack of evicted bytes returns %v", err)
+	}
+	if err := buffer.WriteOnce(size); err != reason {
+		t.Errorf("WriteOnce of evicted bytes returns %v", err)
+	}
+}
