@@ -54,20 +54,16 @@ model-programs:
 ##@ Published figures
 .PHONY: bench-programs bench-publish bench-tables profile
 
-bench-programs: model-programs ## build what bench-publish runs, in bin/bench; needs Maven and Java
+bench-programs: ## build what bench-publish runs, in bin/bench; needs Maven and Java
 	$(GO) build -o bin/bench/ ./cmd/oncelog ./cmd/oncelog/internal/publish
-	cd bench/peers && $(GO) build -o ../../bin/bench/ . ./brokers ./stalls
-	$(GO) build -o bin/bench/ ./internal/test/tierbench
-	weed=$$(scripts/tools.sh --path weed) && ln -sf "$$weed" bin/bench/weed
-	scripts/install-databases.sh
-	cd $(DATABASES) && $(GO) build -o $(CURDIR)/bin/bench/ ./outbox
-	for v in $(KAFKA_VERSION); do KAFKA_VERSION=$$v internal/test/interop/kafka/kafka.sh --classpath >/dev/null || exit 1; done
+	cd bench/peers && $(GO) build -o ../../bin/bench/ . ./brokers
+	KAFKA_VERSION=$(firstword $(KAFKA_VERSION)) internal/test/interop/kafka/kafka.sh --classpath >/dev/null
 
-bench-publish: bench-programs ## measure the tables of the benchmark page again, on an idle machine: DIR=dir ONLY=broker,suite MINUTES=30
+bench-publish: bench-programs ## measure the tables of the benchmark page again, on an idle machine: DIR=dir ONLY=engine,broker MINUTES=30
 	@KAFKA_VERSION=$(firstword $(KAFKA_VERSION)) bin/bench/publish -dir '$(DIR)' -only '$(ONLY)' -minutes $(MINUTES); \
 		status=$$?; $(MAKE) docs && exit $$status
 
-bench-tables: ## print the published tables with their methods, including those that the benchmark page leaves out: ONLY=queues,tier
+bench-tables: ## print the published tables with their methods and commands: ONLY=engine,broker
 	@$(GO) run ./cmd/oncelog/internal/publish -print -only '$(ONLY)'
 
 profile: ## measure the profile anew with which make release optimises the command for Linux: DIR=dir

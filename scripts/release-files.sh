@@ -18,10 +18,6 @@ cp -R --parents LICENSE README.md CHANGELOG.md CONTRIBUTING.md docs \
 sed -i "s|context: \.\./\.\./\.\.$|context: \${CLONE:?set it to the path or the git URL of a clone}|" "$to/$deploy"/compose*.yaml
 # The manual names these files by their paths in the repository. deploy/ has them under shorter paths.
 cp -R "$to/$deploy" "$to/deploy"
-{
-	echo "# All benchmark tables"
-	"${GO:-go}" run ./cmd/oncelog/internal/publish -print
-} >"$to/docs/reference/benchmark-tables.md"
 
 # A link whose target is not in the repository either stays as it is, so that the check reports it.
 scripts/dead-links.sh "$to" | while IFS=$'\t' read -r page link; do

@@ -54,7 +54,8 @@ func newShell(t *testing.T) *shell {
 	s.must(err)
 	broker, example := ports[0].String(), ports[1].String()
 	s.ports = strings.NewReplacer("oncelog serve --", "oncelog serve --default-listen "+broker+" --",
-		"localhost:9092", broker, "localhost:19092", example, "127.0.0.1:19092", example)
+		"localhost:9092", broker, "localhost:19092", example, "127.0.0.1:19092", example,
+		"pprof -http localhost:8080", "pprof -top") // The web interface would open a browser, and never end.
 	bin := filepath.Join(root, "bin")
 	s.checkout, s.env = checkout, append(os.Environ(), "CHECKOUT="+checkout, "GOBIN="+bin, "PATH="+bin+":"+os.Getenv("PATH"),
 		"ONCELOG_PROFILE_DIR="+root, "MAKEFLAGS=", "MAKELEVEL=0", "PKG=./internal/basics/wire")

@@ -20,6 +20,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/oncelog/oncelog/bench"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/reference"
 )
 
@@ -31,11 +32,12 @@ type publisher struct {
 	only     []string
 	limit    time.Duration // for all benchmarks; 0 sets no limit
 	version  string
+	machine  func(ctx context.Context, dir string) (bench.Machine, error)
 	out      io.Writer
 }
 
 func main() {
-	p := publisher{out: os.Stdout}
+	p := publisher{out: os.Stdout, machine: thisMachine}
 	flag.StringVar(&p.results, "results", "bench/results.json", "the file with the benchmarks and their tables")
 	flag.StringVar(&p.programs, "programs", "bin/bench", "the directory of the programs, which also gets their output")
 	flag.StringVar(&p.dir, "dir", ".", "a directory on the disk to measure")
@@ -77,8 +79,8 @@ func (p *publisher) printTables(context.Context) error {
 	for i := range r.Tables {
 		t := &r.Tables[i]
 		chosen := len(p.only) == 0 || slices.Contains(p.only, t.Benchmark)
-		if chosen && t.IsMeasured() {
-			fmt.Fprint(p.out, t.Section())
+		if chosen {
+			fmt.Fprint(p.out, r.Section(t))
 		}
 	}
 	return nil
@@ -178,26 +180,18 @@ func (p *publisher) save(b *reference.Benchmark, m *measurement) error {
 	if err != nil {
 		return err
 	}
-	var tables []*reference.Table
+	saved := r.Benchmark(b.Name)
+	if saved == nil {
+		return fmt.Errorf("%s no longer has the benchmark %q", p.results, b.Name)
+	}
+	saved.Version = p.version
+	saved.Hardware = fmt.Sprintf("%s, %d cores and %s", m.machine.CPU, m.machine.Cores, m.machine.FileSystem)
+	saved.FlushMillis = round(m.machine.FlushP50 / 1e3)
 	for i := range r.Tables {
-		if r.Tables[i].Benchmark == b.Name {
-			tables = append(tables, &r.Tables[i])
+		if t := &r.Tables[i]; t.Benchmark == b.Name {
+			m.fill(t)
+			fmt.Fprintf(p.out, "\n%s\n%s", t.Title, t.Markdown())
 		}
-	}
-	if len(tables) == 0 {
-		return fmt.Errorf("no table of %s has the benchmark %q", p.results, b.Name)
-	}
-	m.fill(tables)
-	for _, t := range tables {
-		t.Version = p.version
-		t.Commands = nil
-		if !b.Modelled {
-			t.Hardware, t.FlushMillis = m.hardware, m.flushMillis
-		}
-		fmt.Fprintf(p.out, "\n%s\n%s", t.Title, t.Markdown())
-	}
-	for _, step := range b.Steps {
-		tables[0].Commands = append(tables[0].Commands, step.Commands...)
 	}
 	text, err := r.Encode()
 	if err != nil {

@@ -23,7 +23,11 @@ const stopMax = 3 * time.Minute
 func (p *publisher) measure(ctx context.Context, b *reference.Benchmark) (*measurement, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*estimate(*b)+2*time.Minute)
 	defer cancel()
-	m, runs := &measurement{}, 0
+	machine, err := p.machine(ctx, p.dir)
+	if err != nil {
+		return nil, err
+	}
+	m, runs := &measurement{machine: machine, figures: map[string]*figure{}}, 0
 	for _, step := range b.Steps {
 		fmt.Fprintf(p.out, "%s   %s\n", time.Now().Format(time.TimeOnly), step.Commands[0])
 		for round := range max(step.Rounds, 1) {
@@ -32,7 +36,7 @@ func (p *publisher) measure(ctx context.Context, b *reference.Benchmark) (*measu
 					i = len(step.Commands) - 1 - i
 				}
 				runs++
-				r, err := p.runCommand(ctx, p.arguments(b, step.Commands[i]), fmt.Sprintf("%s-%d", b.Name, runs))
+				r, err := p.runCommand(ctx, step.Commands[i], fmt.Sprintf("%s-%d", b.Name, runs))
 				if err != nil {
 					return nil, fmt.Errorf("%s: %w", step.Commands[i], err)
 				}
@@ -43,19 +47,33 @@ func (p *publisher) measure(ctx context.Context, b *reference.Benchmark) (*measu
 	return m, nil
 }
 
-// arguments returns the words of a command of a benchmark, with the flags that all its commands get.
-func (p *publisher) arguments(b *reference.Benchmark, command string) []string {
-	words := strings.Fields(command)
-	if !b.Modelled {
-		words = append(words, "--dir", p.dir)
+// thisMachine describes the machine, and the disk of a directory.
+func thisMachine(ctx context.Context, dir string) (bench.Machine, error) {
+	space, err := bench.OpenWorkspace(filepath.Join(dir, "oncelog-bench"))
+	if err != nil {
+		return bench.Machine{}, err
 	}
-	return append(words, "-o", "json")
+	m, err := bench.ThisMachine(ctx, space)
+	return m, errors.Join(err, space.Close(false))
 }
 
-// runCommand runs a command and returns its report. It leaves the report in the file NAME.json, and
+// commandLine returns the words of a command, with those that make it measure the disk of a directory.
+func commandLine(command, dir string) []string {
+	words := strings.Fields(command)
+	if isGoBenchmark(command) {
+		return append([]string{"TMPDIR=" + dir}, words...)
+	}
+	return append(words, "--dir", dir, "-o", "json")
+}
+
+// runCommand runs a command and returns its report. It leaves the report in the file NAME.out, and
 // the command's progress and errors in NAME.log.
-func (p *publisher) runCommand(ctx context.Context, command []string, name string) (*bench.Report, error) {
+func (p *publisher) runCommand(ctx context.Context, command, name string) (*bench.Report, error) {
 	programs, err := filepath.Abs(p.programs)
+	if err != nil {
+		return nil, err
+	}
+	dir, err := filepath.Abs(p.dir)
 	if err != nil {
 		return nil, err
 	}
@@ -65,13 +83,16 @@ func (p *publisher) runCommand(ctx context.Context, command []string, name strin
 		return nil, err
 	}
 	path := "PATH=" + programs + string(os.PathListSeparator) + os.Getenv("PATH")
-	arguments := append([]string{path}, command...)
+	arguments := append([]string{path}, commandLine(command, dir)...)
 	c := exec.CommandContext(ctx, "env", arguments...) // A command may begin with variables.
 	c.Stderr, c.WaitDelay = log, stopMax
 	c.Cancel = func() error { return c.Process.Signal(syscall.SIGTERM) }
 	report, err := c.Output()
-	if err = errors.Join(err, ctx.Err(), log.Close(), os.WriteFile(name+".json", report, 0o644)); err != nil {
+	if err = errors.Join(err, ctx.Err(), log.Close(), os.WriteFile(name+".out", report, 0o644)); err != nil {
 		return nil, fmt.Errorf("%w; see %s", err, log.Name())
+	}
+	if isGoBenchmark(command) {
+		return readGoBenchmarks(string(report))
 	}
 	return bench.ReadReport(bytes.NewReader(report))
 }

@@ -4,6 +4,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"os"
 	"path/filepath"
 	"strings"
@@ -11,28 +12,34 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/bench"
-	"github.com/oncelog/oncelog/cmd/oncelog/internal/reference"
 )
 
 const before = `{"columns": ["New"], "benchmarks": [
-	{"name": "broken", "seconds": 1, "steps": [{"commands": ["show ours"]}, {"commands": ["show missing"]}]},
+	{"name": "broken", "seconds": 1, "version": "1", "steps": [{"commands": ["show ours"]}, {"commands": ["show missing"]}]},
 	{"name": "long", "seconds": 7200, "steps": [{"commands": ["show ours"]}]},
-	{"name": "good", "seconds": 1, "steps": [
-		{"label": "model", "commands": ["show brokers"]},
+	{"name": "good", "seconds": 1, "version": "1", "steps": [
+		{"commands": ["show brokers"]},
 		{"label": "writers", "commands": ["A=1 show ours", "show theirs"], "rounds": 2},
-		{"commands": ["show suite"]}]},
-	{"name": "model", "seconds": 1, "modelled": true, "steps": [{"commands": ["diskless"]}]}],
+		{"commands": ["go test -bench ."]}]}],
 	"tables": [
-	{"title": "Kept", "benchmark": "broken", "version": "1", "hardware": "h", "method": "m", "columns": ["New"],
+	{"title": "Kept", "benchmark": "broken", "method": "m", "columns": ["New"],
 		"sides": ["engine"], "rows": [{"name": "Rate", "figure": "append", "values": [5], "headline": "higher"}]},
-	{"title": "Modelled", "benchmark": "model", "version": "1", "hardware": "a model", "method": "m", "columns": ["New"],
-		"sides": ["engine"], "rows": [{"name": "Rate", "figure": "append", "values": [5]}]},
-	{"title": "Measured", "benchmark": "good", "version": "1", "hardware": "h", "method": "m", "ratio": "Ratio",
-		"columns": ["New", "Old"], "sides": ["oncelog|command 1|engine", "baseline|command 2|reference"], "rows": [
-		{"name": "Latency", "figure": "model: p50", "values": [1, 1]},
+	{"title": "Sides", "benchmark": "good", "method": "m", "ratios": ["Ratio"],
+		"columns": ["New", "Old"], "sides": ["oncelog", "baseline"], "rows": [
+		{"name": "Latency", "figure": "p50", "values": [1, 1], "ratios": [null]},
+		{"name": "Stall", "figure": "Stall/by=a-b/max", "values": [1, 1], "ratios": [null]},
+		{"name": "Gone", "figure": "gone", "values": [1, 1], "ratios": [[1, 1, 1]]}]},
+	{"title": "Commands", "benchmark": "good", "method": "m", "columns": ["New", "Old"], "sides": ["command 1", "command 2"], "rows": [
 		{"name": "Writers", "figure": "writers: engine", "values": [1, 1]},
-		{"name": "Flush", "figure": "P3", "values": [1, 1]},
-		{"name": "Gone", "figure": "gone", "values": [1, 1], "ratio": [1]}]}]}`
+		{"name": "Operations", "figure": "writers: engine/rate", "values": [1, 1]},
+		{"name": "Tail", "figure": "writers: engine/p99", "values": [1, 1]}]}]}`
+
+const goBenchmarks = `goos: linux
+BenchmarkStall/by=a-b-2   	       1	  7.0 broker-cores	 2.000 max-baseline-ms	 4.000 max-oncelog-ms
+BenchmarkStall/by=a-b-2   	       1	  7.0 broker-cores	 2.000 max-baseline-ms	 8.000 max-oncelog-ms
+BenchmarkStall/by=a-b-2   	       1	  7.0 broker-cores	 2.000 max-baseline-ms	 6.000 max-oncelog-ms
+PASS
+`
 
 // newPublisher returns a publisher whose program "show NAME" prints a prepared report.
 func newPublisher(t *testing.T) (*publisher, *strings.Builder) {
@@ -51,23 +58,25 @@ func newPublisher(t *testing.T) (*publisher, *strings.Builder) {
 			result("p50", "oncelog", bench.MetricSeconds, 0.002, 0.003, 0.008),
 			result("p50", "baseline", bench.MetricSeconds, 0.004, 0.012, 0.008),
 			result("  written", "oncelog", "B/B", 1.1549)}},
-		"ours":   {Results: []bench.Result{result("append", "engine", bench.MetricOps, 123_456)}},
-		"theirs": {Results: []bench.Result{result("append", "engine", bench.MetricOps, 100_000)}},
-		"suite": {Profile: "quick", Rows: []bench.Row{{ID: "P3", Metric: bench.MetricP50,
-			Measured: new(90.0), Reference: new(80.0), Spread: &bench.Spread{Median: 1.1, Min: 1, Max: 1.2}}}},
+		"ours": {Results: []bench.Result{result("append", "engine", bench.MetricOps, 123_456)}},
+		"theirs": {Results: []bench.Result{{Name: "append", Side: "engine", Metric: bench.MetricOps, Samples: []float64{100_000},
+			Ops: []int64{30}, Seconds: []float64{2}, P99: []float64{4000}}}},
 	} {
 		var text bytes.Buffer
-		r.Machine = bench.Machine{CPU: "Z80", Cores: 2, FileSystem: "ext4", FlushP50: 123}
 		if err := r.WriteJSON(&text); err != nil {
 			t.Fatal(err)
 		}
 		write(name, text.Bytes())
 	}
 	write("show", []byte("#!/bin/sh\nexec cat \"${0%/*}/$1\"\n"))
-	write("diskless", []byte("#!/bin/sh\n[ \"$*\" = '-o json' ] && exec show ours\n"))
+	write("lines", []byte(goBenchmarks))
+	write("go", []byte("#!/bin/sh\n[ \"$*\" = 'test -bench .' ] && exec cat \"$TMPDIR/lines\"\n"))
 	write("results", []byte(before))
 	results := filepath.Join(dir, "results")
-	return &publisher{results: results, programs: dir, dir: dir, limit: time.Hour, version: "2", out: out}, out
+	machine := func(context.Context, string) (bench.Machine, error) {
+		return bench.Machine{CPU: "Z80", Cores: 2, FileSystem: "ext4", FlushP50: 123}, nil
+	}
+	return &publisher{machine: machine, results: results, programs: dir, dir: dir, limit: time.Hour, version: "2", out: out}, out
 }
 
 func TestRun_WritesFinishedTablesOnly(t *testing.T) {
@@ -82,39 +91,28 @@ func TestRun_WritesFinishedTablesOnly(t *testing.T) {
 	if err := p.printTables(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{`
-| Rate | 5 |
-
-These values are from 1, on h.
-`, `
+	for _, want := range []string{"| Rate | 5 |", `
 | Latency | 3 ms | 8 ms | 0.5× (0.25–1) |
-| Writers | 123,000/s | 100,000/s | 1.23× |
-| Flush | 90 µs | 80 µs | 1.1× (1–1.2) |
+| Stall | 6 ms | 2 ms | 3× (2–4) |
 | Gone | – | – | – |
-| model: written | 1.15 | – | – |
-
-These values are from 2, on Z80, 2 cores and ext4, with flushes of 0.12 ms.
-
-- Command: ` + "`show brokers`"} {
+`, `
+| Writers | 123,000/s | 100,000/s |
+| Operations | – | 15/s |
+| Tail | – | 4 ms |
+`} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("got %s\nwant %s", out, want)
 		}
 	}
-}
-
-func TestRun_ModelledTableKeepsItsHardware(t *testing.T) {
-	p, out := newPublisher(t)
-	p.only = []string{"model"}
-	if err := p.run(t.Context()); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	out.Reset()
-	if err := p.printTables(t.Context()); err != nil {
+	r, err := p.load()
+	if err != nil {
 		t.Fatal(err)
 	}
-	const want = "| Rate | 123,000/s |\n\nThese values are from 2, on a model.\n"
-	if !strings.Contains(out.String(), want) || strings.Count(out.String(), "## ") != 1 {
-		t.Errorf("got %s\nwant only the table with %s", out, want)
+	if b := r.Benchmark("good"); b.Version != "2" || b.Hardware != "Z80, 2 cores and ext4" || b.FlushMillis != 0.123 {
+		t.Errorf("the benchmark that has finished is saved as %+v", b)
+	}
+	if b := r.Benchmark("broken"); b.Version != "1" {
+		t.Errorf("the benchmark that has failed is saved as %+v", b)
 	}
 }
 
@@ -123,21 +121,5 @@ func TestRun_UnknownBenchmark(t *testing.T) {
 	p.only = []string{"good", "god"}
 	if err := p.run(t.Context()); err == nil || !strings.Contains(err.Error(), "broken,long,good") || out.Len() > 0 {
 		t.Errorf("got %v, want the known names before anything runs\n%s", err, out)
-	}
-}
-
-func TestAddReport_SizesAndTails(t *testing.T) {
-	var m measurement
-	step := &reference.Step{Commands: []string{"run"}}
-	m.addReport(step, 0, &bench.Report{Profile: bench.ScaleProfile, Results: []bench.Result{
-		{Name: "scale/open/partitions=10", Samples: []float64{1}},
-		{Name: "scale/open/partitions=30", Samples: []float64{2}}}})
-	m.addReport(step, 0, &bench.Report{Profile: "peers", Results: []bench.Result{
-		{Name: "peers/flush", Side: "size 1", Metric: bench.MetricOps, Samples: []float64{3}, P999: []float64{4000}}}})
-	table := &reference.Table{Columns: []string{"A", "B"}, Sides: []string{"size 1", "size 2"}}
-	m.fill([]*reference.Table{table})
-	const want = "| scale/open | 1 | 2 |\n| peers/flush/p99.9 | 4 ms | – |\n| peers/flush | 3/s | – |\n"
-	if got := table.Markdown(); !strings.HasSuffix(got, want) {
-		t.Errorf("got %s\nwant %s", got, want)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/oncelog/oncelog/internal/measure/stats"
 )
 
 // headlines returns the rows that the README's chart shows, with their values in the order of its bars.
@@ -27,83 +29,81 @@ func (r *Results) headlines() (columns []string, rows []Row) {
 	return r.Columns, rows
 }
 
-// IsMeasured reports whether the table has any value or ratio.
-func (t *Table) IsMeasured() bool {
-	return slices.ContainsFunc(t.Rows, func(row Row) bool {
-		return len(row.Ratio) > 0 || slices.ContainsFunc(row.Values, func(v *float64) bool { return v != nil })
-	})
-}
-
-// Page returns the benchmark page. It leaves out the tables that were never measured, and states the version
-// and the hardware again only where they differ from the usual ones.
+// Page returns the benchmark page. The results must pass CheckPublishable.
 func (r *Results) Page() string {
-	var tables []*Table
-	for i := range r.Tables {
-		if t := &r.Tables[i]; t.Page && t.IsMeasured() {
-			tables = append(tables, t)
-		}
-	}
 	p := newPage("Benchmarks", "bench/results.json")
 	for _, paragraph := range r.About {
 		p.text(paragraph)
 	}
-	usual := usualSetup(tables)
-	if len(usual) > 0 {
-		p.text("Unless a section says otherwise, the values are from " + setupText(usual...) + ".")
-	}
-	for _, t := range tables {
-		p.section(t)
-		if !slices.Contains(usual, t) {
-			p.text("These values are from " + setupText(t) + ".")
-		}
+	p.text(fmt.Sprintf("All values are from %s, on %s.", r.Benchmarks[0].Version, r.hardware()))
+	for i := range r.Tables {
+		p.WriteString(r.Section(&r.Tables[i]))
 	}
 	return p.String()
 }
 
-// Section returns a table with its method, its setup and its commands.
-func (t *Table) Section() string {
+// hardware describes the machine, with the median time of a flush over the benchmarks.
+func (r *Results) hardware() string {
+	var flushes []float64
+	for _, b := range r.Benchmarks {
+		flushes = append(flushes, b.FlushMillis)
+	}
+	return fmt.Sprintf("%s, with flushes of %.2g ms", r.Benchmarks[0].Hardware, stats.Median(flushes))
+}
+
+// Section returns a table with its heading, its method, its notes and its commands.
+func (r *Results) Section(t *Table) string {
 	p := &page{}
-	p.section(t)
-	p.text("These values are from " + setupText(t) + ".")
-	var commands []string
-	for _, command := range t.Commands {
-		commands = append(commands, "- Command: "+code(command))
-	}
-	if len(commands) > 0 {
-		p.text(strings.Join(commands, "\n"))
-	}
-	return p.String()
-}
-
-// section adds a table with its heading, its method and its notes.
-func (p *page) section(t *Table) {
 	p.text("## " + t.Title)
 	p.text(t.Method)
-	p.results(t.Columns, t.Ratio, t.Rows)
+	p.WriteString(t.Markdown())
 	for _, note := range t.Notes {
 		p.text(note)
 	}
+	target := code("make bench-publish ONLY=" + t.Benchmark)
+	first := slices.IndexFunc(r.Tables, func(other Table) bool { return other.Benchmark == t.Benchmark })
+	if t != &r.Tables[first] {
+		p.text(target + " measures this table too.")
+		return p.String()
+	}
+	var commands []string
+	for _, step := range r.Benchmark(t.Benchmark).Steps {
+		commands = append(commands, step.Commands...)
+	}
+	p.text(target + " measures this table with:")
+	p.text("```sh\n" + strings.Join(commands, "\n") + "\n```")
+	return p.String()
 }
 
-// libraryRows returns the library's figures for the README.
-func (r *Results) libraryRows() (rows []Row) {
-	for _, table := range r.Tables {
-		for _, row := range table.Rows {
-			if row.Library != "" {
-				rows = append(rows, Row{Name: row.Library, Unit: row.Unit, Values: row.Values[:1]})
+// Lead returns the figure for the beginning of the README.
+func (r *Results) Lead() string {
+	p := &page{}
+	for _, t := range r.Tables {
+		for _, row := range t.Rows {
+			if row.Lead != "" {
+				row.Unit = "" // The sentence has it.
+				p.text(strings.ReplaceAll(row.Lead, "{}", row.format(row.Values[0])))
 			}
 		}
 	}
-	return rows
+	return p.String()
 }
 
 // Headlines returns the README's table for the library and its chart for the broker, with the paragraphs around them.
 func (r *Results) Headlines() string {
-	p := &page{}
-	if rows := r.libraryRows(); len(rows) > 0 {
-		p.text(r.Library)
-		p.results([]string{"oncelog"}, "", rows)
+	head := []string{"Measurement", "Command"}
+	var lines [][]string
+	for _, t := range r.Tables {
+		for _, row := range t.Rows {
+			if row.Command != "" {
+				head = append(head[:2], t.Columns...)
+				lines = append(lines, append([]string{row.Name, code(row.Command)}, row.formatValues()...))
+			}
+		}
 	}
+	p := &page{}
+	p.text(strings.ReplaceAll(r.Machine, "{}", r.hardware()))
+	p.table(head, lines, 2)
 	p.text(r.Setup)
 	p.text("![Bar charts of the broker's results](docs/images/benchmarks.svg)")
 	p.text(r.Caveats)
@@ -112,40 +112,44 @@ func (r *Results) Headlines() string {
 
 // Markdown returns the values of a table as the page shows them.
 func (t *Table) Markdown() string {
+	var lines [][]string
+	for _, row := range t.Rows {
+		var ratios []string
+		for _, ratio := range row.Ratios {
+			ratios = append(ratios, ratio.format())
+		}
+		lines = append(lines, tableLine(row.Name, row.formatValues(), ratios))
+	}
 	p := &page{}
-	p.results(t.Columns, t.Ratio, t.Rows)
+	p.table(tableLine("Measurement", t.Columns, t.Ratios), lines, 1)
 	return p.String()
 }
 
-// results adds a table of values, and a last column with their ratios if that has a title.
-func (p *page) results(columns []string, ratio string, rows []Row) {
-	head := append([]string{"Measurement"}, columns...)
-	if ratio != "" {
-		head = append(head, ratio)
+// tableLine returns the cells of a line, with each ratio after its pair of values.
+func tableLine(name string, values, ratios []string) []string {
+	line := []string{name}
+	for i, ratio := range ratios {
+		line = append(line, values[2*i], values[2*i+1], ratio)
 	}
-	var lines [][]string
-	for _, row := range rows {
-		line := []string{row.Name}
-		for _, v := range row.Values {
-			line = append(line, row.format(v))
-		}
-		if ratio != "" {
-			line = append(line, row.formatRatio())
-		}
-		lines = append(lines, line)
-	}
-	p.table(head, lines, 1)
+	return append(line, values[2*len(ratios):]...)
 }
 
-// formatRatio returns the ratio of the row, with its range if that is known.
-func (row *Row) formatRatio() string {
-	switch len(row.Ratio) {
-	case 0:
+// format returns a ratio, which may be nil, with its range if the rounds differ.
+func (r *Ratio) format() string {
+	switch {
+	case r == nil:
 		return "–"
-	case 1:
-		return fmt.Sprintf("%g×", row.Ratio[0])
+	case r[1] == r[2]:
+		return fmt.Sprintf("%g×", r[0])
 	}
-	return fmt.Sprintf("%g× (%g–%g)", row.Ratio[0], row.Ratio[1], row.Ratio[2])
+	return fmt.Sprintf("%g× (%g–%g)", r[0], r[1], r[2])
+}
+
+func (row *Row) formatValues() (cells []string) {
+	for _, v := range row.Values {
+		cells = append(cells, row.format(v))
+	}
+	return cells
 }
 
 // format returns a value with thousands separators and the unit of the row.

@@ -7,7 +7,7 @@ import (
 )
 
 // barColors has a color for each column of the chart: blue for oncelog's, and grey for Kafka's.
-var barColors = []string{"#0b5cad", "#6cb0f0", "#8c959f", "#57606a", "#b9c0c7"}
+var barColors = []string{"#0b5cad", "#57606a", "#6cb0f0", "#b9c0c7"}
 
 // Sizes in the chart, in pixels.
 const (
@@ -15,13 +15,14 @@ const (
 	panelWidth  = 400
 	labelWidth  = 160
 	barWidthMax = 150
-	lineHeight  = 20
+	lineHeight  = 18
+	pairGap     = 8 // between two pairs of bars
 )
 
 // Chart returns the README's chart as SVG. Each headline row is a panel with a scale of its own.
 func (r *Results) Chart() string {
 	columns, rows := r.headlines()
-	panelHeight := (len(columns) + 2) * lineHeight
+	panelHeight := (len(columns)+2)*lineHeight + len(columns)/2*pairGap
 	width, height := 2*panelWidth+2*chartMargin, (len(rows)+1)/2*panelHeight+chartMargin
 	var svg strings.Builder
 	fmt.Fprintf(&svg, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" font-family="sans-serif" font-size="12" fill="#1f2328">`+"\n", width, height)
@@ -36,7 +37,7 @@ func (r *Results) Chart() string {
 			}
 		}
 		for c, v := range row.Values {
-			y, bar := y+(c+1)*lineHeight, 0
+			y, bar := y+(c+1)*lineHeight+c/2*pairGap, 0
 			if v != nil && largest > 0 {
 				bar = max(int(*v/largest*barWidthMax), 1)
 			}

@@ -9,13 +9,13 @@ import (
 	"slices"
 )
 
-// Results is the content of bench/results.json. It has all figures of the benchmark page and of the README,
-// further tables that only "make bench-tables" prints, and the commands that measure them.
+// Results is the content of bench/results.json. It has all figures of the benchmark page and of the README, and the
+// commands that measure them.
 type Results struct {
-	Library    string      `json:"library"`    // the README's paragraph before the library's figures
+	Machine    string      `json:"machine"`    // the README's paragraph before its table; {} stands for the hardware
 	Setup      string      `json:"setup"`      // the README's paragraph before the broker's chart
 	Caveats    string      `json:"caveats"`    // the README's paragraph after that chart
-	Columns    []string    `json:"columns"`    // the bars of that chart
+	Columns    []string    `json:"columns"`    // the bars of that chart, in pairs of oncelog and its peer
 	About      []string    `json:"about"`      // paragraphs at the top of the page
 	Benchmarks []Benchmark `json:"benchmarks"` // the most important first
 	Tables     []Table     `json:"tables"`
@@ -25,49 +25,52 @@ type Results struct {
 type Benchmark struct {
 	Name    string `json:"name"`
 	Seconds int    `json:"seconds"` // that it takes on two cores, approximately
-	// Modelled is set if the commands use no disk. Their tables then keep the hardware that was entered by hand.
-	Modelled bool   `json:"modelled,omitempty"`
-	Steps    []Step `json:"steps"`
+	Steps   []Step `json:"steps"`
+
+	// These describe the run that has measured its tables.
+	Version     string  `json:"version"`
+	Hardware    string  `json:"hardware"`
+	FlushMillis float64 `json:"flush_ms"` // the median time of a flush
 }
 
 // Step is one command that compares several sides itself, or one command for each side.
 type Step struct {
-	Label    string   `json:"label,omitempty"` // comes before the names of its figures
+	Label    string   `json:"label,omitempty"` // set in the second case; it begins the names of the figures
 	Commands []string `json:"commands"`
 	Rounds   int      `json:"rounds,omitempty"` // how often the commands alternate; 0 means once
 }
 
-// Table has results that share a method and a machine.
+// Table has results that share a method.
 type Table struct {
-	Title       string   `json:"title"`
-	Page        bool     `json:"page,omitempty"`      // the benchmark page shows the table
-	Benchmark   string   `json:"benchmark,omitempty"` // empty if the values are entered by hand
-	Version     string   `json:"version"`             // of oncelog
-	Hardware    string   `json:"hardware"`
-	FlushMillis float64  `json:"flush_ms,omitempty"` // the median time of a flush on that hardware
-	Commands    []string `json:"commands,omitempty"` // that measured the values
-	Method      string   `json:"method"`
-	Columns     []string `json:"columns"`
-	// Sides has the benchmark's name for each column, or several names that are separated by "|".
-	Sides []string `json:"sides,omitempty"`
-	// Ratio is the title of a last column, which divides the first by the second. It is optional.
-	Ratio string   `json:"ratio,omitempty"`
-	Rows  []Row    `json:"rows"`
-	Notes []string `json:"notes,omitempty"`
+	Title     string   `json:"title"`
+	Benchmark string   `json:"benchmark"`
+	Method    string   `json:"method"`
+	Columns   []string `json:"columns"`
+	Sides     []string `json:"sides"` // the benchmark's name for each column
+	// Ratios has the titles of further columns. They divide the first column by the second, the third by the fourth,
+	// and so on, and each follows its pair.
+	Ratios []string `json:"ratios,omitempty"`
+	Rows   []Row    `json:"rows"`
+	Notes  []string `json:"notes,omitempty"`
 }
 
 // Row is one figure, with a value for each column of its table. A null value was not measured.
 type Row struct {
 	Name   string     `json:"name"`
-	Figure string     `json:"figure,omitempty"` // the benchmark's name for it
+	Figure string     `json:"figure"` // the benchmark's name for it
 	Unit   string     `json:"unit"`
 	Values []*float64 `json:"values"`
-	Ratio  []float64  `json:"ratio,omitempty"` // the median of the rounds, and optionally their minimum and maximum
+	Ratios []*Ratio   `json:"ratios,omitempty"`
 	// Headline is "higher" or "lower" for a row that the README's chart shows, and says which is better.
 	Headline string `json:"headline,omitempty"`
-	// Library is the name under which the README shows the row's first value among the library's figures.
-	Library string `json:"library,omitempty"`
+	// Command is set for a row of the README's table, and measures it. All such rows must have the same columns.
+	Command string `json:"command,omitempty"`
+	// Lead is a paragraph for the beginning of the README, in which {} stands for the first value.
+	Lead string `json:"lead,omitempty"`
 }
+
+// Ratio has the median, the minimum and the maximum of the ratios of the rounds.
+type Ratio [3]float64
 
 // ReadResults decodes and checks saved results.
 func ReadResults(text []byte) (*Results, error) {
@@ -78,7 +81,7 @@ func ReadResults(text []byte) (*Results, error) {
 		return nil, err
 	}
 	for i := range r.Tables {
-		if err := r.Tables[i].check(r.Benchmarks); err != nil {
+		if err := r.Tables[i].check(r.Benchmark(r.Tables[i].Benchmark)); err != nil {
 			return nil, fmt.Errorf("table %q %w", r.Tables[i].Title, err)
 		}
 	}
@@ -89,22 +92,48 @@ func ReadResults(text []byte) (*Results, error) {
 	return &r, nil
 }
 
-func (t *Table) check(benchmarks []Benchmark) error {
-	known := slices.ContainsFunc(benchmarks, func(b Benchmark) bool { return b.Name == t.Benchmark })
+func (t *Table) check(b *Benchmark) error {
 	switch {
-	case t.Version == "" || t.Method == "" || t.Hardware == "":
-		return errors.New("needs a version, a method and its hardware")
-	case t.Benchmark != "" && (!known || len(t.Sides) != len(t.Columns)):
+	case t.Method == "":
+		return errors.New("needs a method")
+	case b == nil || len(t.Sides) != len(t.Columns):
 		return errors.New("needs one of the benchmarks, and a side for each column")
-	case t.Ratio != "" && len(t.Columns) < 2:
-		return errors.New("needs two columns for a ratio")
+	case len(t.Columns) < 2*len(t.Ratios):
+		return errors.New("needs two columns for each ratio")
 	}
 	for _, row := range t.Rows {
 		if len(row.Values) != len(t.Columns) {
 			return fmt.Errorf("has %d values for %d columns in %q", len(row.Values), len(t.Columns), row.Name)
 		}
-		if len(row.Ratio) == 2 || len(row.Ratio) > 3 {
-			return fmt.Errorf("has a ratio of %d numbers in %q, want 1 or 3", len(row.Ratio), row.Name)
+		if len(row.Ratios) != len(t.Ratios) {
+			return fmt.Errorf("has %d ratios in %q, want %d", len(row.Ratios), row.Name, len(t.Ratios))
+		}
+	}
+	return nil
+}
+
+// Benchmark returns the benchmark with a name, or nil.
+func (r *Results) Benchmark(name string) *Benchmark {
+	if i := slices.IndexFunc(r.Benchmarks, func(b Benchmark) bool { return b.Name == name }); i >= 0 {
+		return &r.Benchmarks[i]
+	}
+	return nil
+}
+
+// CheckPublishable returns an error unless every row was measured, and all of them on one commit and one machine.
+func (r *Results) CheckPublishable() error {
+	first := &r.Benchmarks[0]
+	for _, b := range r.Benchmarks {
+		if b.Version != first.Version || b.Hardware != first.Hardware {
+			return fmt.Errorf("the benchmark %s is from %s on %s, but %s is from %s on %s; run 'make bench-publish' for the older one",
+				b.Name, b.Version, b.Hardware, first.Name, first.Version, first.Hardware)
+		}
+	}
+	for _, t := range r.Tables {
+		for _, row := range t.Rows {
+			if !slices.ContainsFunc(row.Values, func(v *float64) bool { return v != nil }) {
+				return fmt.Errorf("the benchmark %s has not reported the figure %q; correct or delete its row", t.Benchmark, row.Figure)
+			}
 		}
 	}
 	return nil

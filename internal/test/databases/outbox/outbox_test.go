@@ -10,7 +10,7 @@ import (
 )
 
 // Each round itself checks that the reader gets as many events as there were changes.
-func TestRun_FillsPublishedTable(t *testing.T) {
+func TestRun_MeasuresEachSide(t *testing.T) {
 	dir, err := os.MkdirTemp("", "outbox") // The server's user cannot enter t.TempDir.
 	if err != nil {
 		t.Fatal(err)
@@ -28,15 +28,9 @@ func TestRun_FillsPublishedTable(t *testing.T) {
 	if err != nil || len(r.Results) == 0 {
 		t.Fatalf("the report has no results: %v\n%s", err, &out)
 	}
-	published, err := os.ReadFile("../../../../bench/results.json")
-	if err != nil {
-		t.Fatal(err)
-	}
 	for _, result := range r.Results {
-		for _, name := range []string{result.Name, result.Side} {
-			if !strings.Contains(string(published), `"`+name+`"`) {
-				t.Errorf("bench/results.json does not have %q", name)
-			}
+		if len(result.Samples) != s.rounds || result.Samples[0] <= 0 {
+			t.Errorf("%s has the samples %v for %s", result.Side, result.Samples, result.Name)
 		}
 	}
 }
