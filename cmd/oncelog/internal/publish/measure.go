@@ -60,6 +60,9 @@ func thisMachine(ctx context.Context, dir string) (bench.Machine, error) {
 // commandLine returns the words of a command, with those that make it measure the disk of a directory.
 func commandLine(command, dir string) []string {
 	words := strings.Fields(command)
+	for i, word := range words { // The page shows the command as a shell needs it.
+		words[i] = strings.Trim(word, "'")
+	}
 	if isGoBenchmark(command) {
 		return append([]string{"TMPDIR=" + dir}, words...)
 	}

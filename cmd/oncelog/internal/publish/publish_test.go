@@ -20,7 +20,7 @@ const before = `{"columns": ["New"], "benchmarks": [
 	{"name": "good", "seconds": 1, "version": "1", "steps": [
 		{"commands": ["show brokers"]},
 		{"label": "writers", "commands": ["A=1 show ours", "show theirs"], "rounds": 2},
-		{"commands": ["go test -bench ."]}]}],
+		{"commands": ["go test -bench '.'"]}]}],
 	"tables": [
 	{"title": "Kept", "benchmark": "broken", "method": "m", "columns": ["New"],
 		"sides": ["engine"], "rows": [{"name": "Rate", "figure": "append", "values": [5], "headline": "higher"}]},
