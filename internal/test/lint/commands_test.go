@@ -27,7 +27,7 @@ var (
 )
 
 // goFlags has the flags of go test that the manual uses. A package must define any other flag.
-var goFlags = []string{"bench", "benchtime", "run", "tags", "v"}
+var goFlags = []string{"bench", "benchtime", "count", "run", "tags", "v"}
 
 // scriptsOf returns the shell code in the blocks of a page, without prompts and output, and its inline code.
 func scriptsOf(page string) (scripts, inline []string) {
@@ -174,7 +174,8 @@ func checkTestFlags(args []string, code string) error {
 		if prefixes[flag] == "" || i+1 == len(args) || args[i+1] == "'^$'" {
 			continue
 		}
-		selected, err := regexp.Compile(strings.Trim(args[i+1], "'"))
+		function, _, _ := strings.Cut(strings.Trim(args[i+1], "'"), "/") // The rest selects subtests.
+		selected, err := regexp.Compile(function)
 		if err != nil {
 			return err
 		}
