@@ -30,6 +30,8 @@ const (
 	frameFirst = 8 << 10  // memory that a frame gets before any of it has arrived
 	frameStep  = 64 << 10 // a client that transfers so much has made progress
 	frameLarge = 16 << 20 // from this size on, a frame no longer doubles; see nextFrameSize
+
+	frameReusing = 2 << 20 // from this size on, a frame may get a larger buffer; see getFrame
 )
 
 // readSize reads the size of a frame. It returns the key of its API too, or -1 if it has none.
@@ -79,7 +81,7 @@ func (q *request) growFrame(size int) error {
 
 // replaceFrame is growFrame for a frame that is charged already.
 func (q *request) replaceFrame(size int) {
-	larger := bufpool.Get(size)
+	larger := q.getFrame(size)
 	if q.frame != nil {
 		copy(larger.B, q.frame.B)
 	}
@@ -87,12 +89,36 @@ func (q *request) replaceFrame(size int) {
 	q.frame = larger
 }
 
+// getFrame returns a buffer for a frame that is charged already. A large frame takes a larger buffer that is idle, if
+// it can pay for that at once. Otherwise the pool would keep buffers of every size, which together take far more than
+// the account. Near the memory limit, that would make the garbage collector run all the time.
+func (q *request) getFrame(size int) *bufpool.Buffer {
+	if size < frameReusing {
+		return bufpool.Get(size)
+	}
+	memory := &q.call.memory
+	frame := bufpool.GetWithin(size, frameWeight(size)+memory.account.Room())
+	if memory.tryTake(surplus(frame)) {
+		return frame
+	}
+	bufpool.Put(frame) // Another request has taken the room.
+	return bufpool.Get(size)
+}
+
+// surplus returns what getFrame charges for a frame in addition to its frameWeight.
+func surplus(frame *bufpool.Buffer) int {
+	if len(frame.B) < frameReusing {
+		return 0
+	}
+	return max(cap(frame.B)-frameWeight(len(frame.B)), 0)
+}
+
 // dropFrame releases the frame, if there is one. A connection keeps no buffer between requests.
 func (q *request) dropFrame() {
 	if q.frame == nil {
 		return
 	}
-	charged := frameWeight(len(q.frame.B))
+	charged := frameWeight(len(q.frame.B)) + surplus(q.frame)
 	if q.call.ctx.Err() == nil { // otherwise a write to a slow device may still use it
 		bufpool.Put(q.frame)
 	}

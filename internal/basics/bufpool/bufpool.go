@@ -1,5 +1,5 @@
 // Package bufpool reuses byte buffers of very different sizes. It has a pool for each class of
-// sizes, four for each power of two, so a buffer is at most a quarter larger than requested.
+// sizes, four for each power of two, so a buffer from Get is at most a quarter larger than requested.
 package bufpool
 
 import (
@@ -28,12 +28,18 @@ func classOf(n int) int {
 }
 
 // Get returns a buffer of n bytes with undefined content.
-func Get(n int) *Buffer {
+func Get(n int) *Buffer { return GetWithin(n, 0) }
+
+// GetWithin is Get, but reuses a larger buffer of up to limit bytes before it allocates one.
+func GetWithin(n, limit int) *Buffer {
 	if n > bytesMax {
 		return &Buffer{make([]byte, n)}
 	}
 	class := classOf(max(n, bytesMin)-1) + 1
 	b, ok := pools[class].Get().(*Buffer)
+	for larger := class + 1; !ok && capacity(larger) <= min(limit, bytesMax); larger++ {
+		b, ok = pools[larger].Get().(*Buffer)
+	}
 	if !ok {
 		return &Buffer{make([]byte, n, capacity(class))}
 	}
