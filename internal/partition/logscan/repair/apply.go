@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/basics/text"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/segment"
@@ -264,26 +265,28 @@ func (a *prepared) part(ctx context.Context, to vfs.File, at int64, part *filePa
 
 // explain writes the README with instructions to restore the copies.
 func (a *prepared) explain() error {
-	var text strings.Builder
 	dir, err := filepath.Abs(a.dir)
 	if err != nil {
 		dir = a.dir
 	}
-	fmt.Fprintf(&text, "These files of %s are as they were before 'oncelog repair'.\n"+
-		"Once the partition is as you want it, this directory can be removed.\n\n"+
-		"To put them back, stop every program that uses the log directory, and then:\n\n  cd '%s'\n", a.p.Partition, dir)
+	// The commands are chained, because other partitions have files with the same names.
+	commands := []string{"cd " + text.ShellWord(filepath.Join(dir, filepath.Base(a.Kept)))}
 	if len(a.fresh) > 0 {
-		fmt.Fprintf(&text, "  rm -f %s\n", strings.Join(a.fresh, " "))
+		commands = append(commands, "rm -f ../"+strings.Join(a.fresh, " ../"))
 	}
 	if len(a.files) > 0 {
-		fmt.Fprintf(&text, "  (cd %s && mv %s ..)\n", filepath.Base(a.Kept), strings.Join(a.files, " "))
+		commands = append(commands, "mv "+strings.Join(a.files, " ")+" ..")
 	}
+	var readme strings.Builder
+	fmt.Fprintf(&readme, "These files of %s are as they were before 'oncelog repair'.\n"+
+		"Once the partition is as you want it, this directory can be removed.\n\n"+
+		"To put them back, stop every program that uses the log directory, and then:\n\n  (%s)\n", a.p.Partition, strings.Join(commands, " &&\n  "))
 	for _, n := range a.p.names {
 		if n.base != n.files.Base {
-			fmt.Fprintf(&text, "\n%s had the name %s. Nothing else was changed.\n", segment.FileName(n.base, segment.KindLog), segment.FileName(n.files.Base, segment.KindLog))
+			fmt.Fprintf(&readme, "\n%s had the name %s. Nothing else was changed.\n", segment.FileName(n.base, segment.KindLog), segment.FileName(n.files.Base, segment.KindLog))
 		}
 	}
-	return vfs.WriteTemp(a.fs, filepath.Join(a.Kept, keptReadme), []byte(text.String()))
+	return vfs.WriteTemp(a.fs, filepath.Join(a.Kept, keptReadme), []byte(readme.String()))
 }
 
 // Discard implements owner.Prepared.
