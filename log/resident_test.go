@@ -359,3 +359,25 @@ func TestIndexes_FilesContinueAfterCleanStop(t *testing.T) {
 		}
 	}
 }
+
+// A command that ran as root can leave index files that their store may replace, but not write to.
+func TestIndexes_FilesOfAnotherUserAreReplaced(t *testing.T) {
+	b := newDenseBed(t)
+	fsys := faultfs.New(b.fs, faultfs.Plan{})
+	b.o.FS = fsys
+	b.reopen()
+	foreign := map[string]bool{b.pathOf(0, ".index"): true, b.pathOf(0, ".timeindex"): true, b.pathOf(0, ".txnindex"): true}
+	fsys.SetPlan(faultfs.Plan{Hook: func(op faultfs.Op) error {
+		delete(foreign, op.To)
+		if op.Kind == faultfs.Open && op.Flag != os.O_RDONLY && foreign[op.Name] {
+			return os.ErrPermission
+		}
+		return nil
+	}})
+	b.appendRounds(3)
+	b.wantWholeFiles()
+	b.checkRounds()
+	if len(foreign) > 0 {
+		t.Errorf("%v were not replaced", foreign)
+	}
+}

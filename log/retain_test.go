@@ -379,3 +379,19 @@ func TestDeleteRecords_PinnedSegment(t *testing.T) {
 		t.Error("the same deletion again writes")
 	}
 }
+
+func TestRetain_BeginsNothingAfterContextEnds(t *testing.T) {
+	b := newBed(t, Config{Delete: true, RetentionAge: time.Second})
+	b.append(timed(1, 1))
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := b.l.Retain(ended); !errors.Is(err, context.Canceled) {
+		t.Errorf("Retain returns %v", err)
+	}
+	if segments := slices.Collect(b.l.Segments()); len(segments) != 1 || b.l.Frontiers().LogStart != 0 {
+		t.Errorf("the log has changed to %+v", segments)
+	}
+	if removed, err := b.l.Retain(t.Context()); removed != 1 || err != nil {
+		t.Errorf("the next call returns %d, %v", removed, err)
+	}
+}
