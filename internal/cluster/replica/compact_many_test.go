@@ -3,6 +3,7 @@ package replica
 import (
 	"math/rand/v2"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/test/sample"
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
@@ -72,6 +74,44 @@ func TestCompaction_DuePartitionsShareRewrites(t *testing.T) {
 			n.powerLoss(nil).wantClean(partitions)
 		})
 	}
+}
+
+// powerLossAfter makes each operation for which isSlow is true take 6 s. It cuts the power at the one after so many.
+func (n *node) powerLossAfter(steps int, isSlow func(faultfs.Op) bool, do func()) *node {
+	var left *vfs.Mem
+	n.faults.SetPlan(faultfs.Plan{Hook: func(op faultfs.Op) error {
+		if left != nil || !isSlow(op) {
+			return nil
+		}
+		if steps == 0 {
+			left = n.mem.CrashClone(vfs.CrashOptions{})
+		}
+		steps--
+		n.cluster.now = n.cluster.now.Add(6 * time.Second)
+		return nil
+	}})
+	do()
+	want(left != nil, "the work has ended %d steps before the power loss", steps+1)
+	n.use(left)
+	return n.open()
+}
+
+func TestCompaction_SlowLookKeepsProgress(t *testing.T) {
+	run(t, 2, func(c *cluster) {
+		c.askSettled(new(int64))
+		c.leadDirty(4)
+		n := c.nodes[1].catchUp()
+		seen := map[string]bool{}
+		isFirstSwap := func(op faultfs.Op) bool {
+			dir := filepath.Dir(op.To)
+			if seen[dir] || !strings.HasSuffix(op.To, ".swap") {
+				return false
+			}
+			seen[dir] = true
+			return true
+		}
+		n.powerLossAfter(3, isFirstSwap, n.look).wantClean(3)
+	})
 }
 
 func TestCompaction_CrashDuringLook(t *testing.T) {

@@ -2,10 +2,13 @@ package replica
 
 import (
 	"math/rand/v2"
+	"path/filepath"
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/test/sample"
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
 // leadAged creates a compacted topic and one with deleted records, which an empty node can only copy as files.
@@ -44,6 +47,17 @@ func TestCopy_AgedKeepsProgressAfterError(t *testing.T) {
 		n.powerLoss(nil).wantClean(5)
 		diff := difference(state(n.store()), before)
 		want(diff == "", "after a power loss, %s", diff)
+		check(n.copyFrom(c.nodes[0]))
+		wantEqual(n.store(), s)
+	})
+}
+
+// The power fails within the first group of four partitions.
+func TestCopy_SlowGroupKeepsProgress(t *testing.T) {
+	run(t, 2, func(c *cluster) {
+		s, n := c.leadAged(4), c.nodes[1]
+		isSwap := func(op faultfs.Op) bool { return op.To != "" && filepath.Base(op.Name) == datadir.IncomingDir }
+		n.powerLossAfter(2, isSwap, func() { check(n.copyFrom(c.nodes[0])) }).wantClean(2)
 		check(n.copyFrom(c.nodes[0]))
 		wantEqual(n.store(), s)
 	})
