@@ -43,6 +43,7 @@ func BenchmarkFreeing(b *testing.B) {
 
 func benchmarkFreeing(b *testing.B, old oncelog.TopicPartition, remove func(*oncelog.Store) error) {
 	const batchesOfSegment = 1024
+	const usualFreeingTime = 7 * time.Second // Both sides must be equally likely to meet a pause of the disk.
 	large := batchOf(b, 1<<20-200)
 	var alone, beside []time.Duration
 	var took time.Duration
@@ -55,7 +56,7 @@ func benchmarkFreeing(b *testing.B, old oncelog.TopicPartition, remove func(*onc
 		}
 		must(b, l.store.Sync(b.Context()))
 		time.Sleep(time.Second) // The store syncs and seals what it has written.
-		alone = append(alone, l.forOneRound()...)
+		alone = append(alone, l.atFixedRate(func() { time.Sleep(usualFreeingTime) })...)
 		times := l.atFixedRate(func() {
 			began := time.Now()
 			must(b, remove(l.store))
@@ -80,6 +81,7 @@ func reportLatencies(b *testing.B, side string, times []time.Duration) {
 	slices.Sort(times)
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(milliseconds(times[len(times)/2]), "p50-"+side+"-ms")
+	b.ReportMetric(milliseconds(times[len(times)*9/10]), "p90-"+side+"-ms")
 	b.ReportMetric(milliseconds(times[len(times)*99/100]), "p99-"+side+"-ms")
 	b.ReportMetric(milliseconds(times[len(times)-1]), "max-"+side+"-ms")
 }
@@ -109,7 +111,7 @@ func BenchmarkManyPartitions(b *testing.B) {
 		round := func(partitions int) []time.Duration {
 			l := newLoad(b, partitions)
 			defer l.close()
-			return l.forOneRound()
+			return l.atFixedRate(func() { time.Sleep(roundTime) })
 		}
 		var alone, beside []time.Duration
 		for b.Loop() {
@@ -180,9 +182,6 @@ func (l *load) atFullLoad(d time.Duration) int64 {
 	group.Wait()
 	return appends.Load()
 }
-
-// forOneRound is atFixedRate without other work.
-func (l *load) forOneRound() []time.Duration { return l.atFixedRate(func() { time.Sleep(roundTime) }) }
 
 // atFixedRate appends until beside returns. It returns the latency of each append from the time at which it was due,
 // so that a stall also counts for the appends that could not begin.
