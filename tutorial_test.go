@@ -39,6 +39,15 @@ func TestReadmeProgram(t *testing.T) {
 	}
 }
 
+// TestProfileGuide checks that the guide's code compiles beside the README's program.
+func TestProfileGuide(t *testing.T) {
+	sample.Slow(t)
+	dir := t.TempDir()
+	main := saveGoBlock(t, "README.md", 0, "", filepath.Join(dir, "main.go"))
+	profiles := saveGoBlock(t, "docs/how-to/profile.md", 0, "", filepath.Join(dir, "profiles.go"))
+	build(t, filepath.Join(dir, "program"), main, profiles)
+}
+
 // TestPipelineGuide checks that the guide shows the code of the example with state.
 func TestPipelineGuide(t *testing.T) {
 	example, err := os.ReadFile("example_pipeline_test.go")
