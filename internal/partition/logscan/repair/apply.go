@@ -269,10 +269,13 @@ func (a *prepared) explain() error {
 	if err != nil {
 		dir = a.dir
 	}
-	// The commands are chained, because other partitions have files with the same names.
-	commands := []string{"cd " + text.ShellWord(filepath.Join(dir, filepath.Base(a.Kept)))}
-	if len(a.fresh) > 0 {
-		commands = append(commands, "rm -f ../"+strings.Join(a.fresh, " ../"))
+	// The commands are chained, because other partitions have files with the same names. They delete and overwrite
+	// nothing, because the present files may have newer records. A second run stops at mkdir.
+	present := strings.Join(slices.Concat(a.fresh, a.files), " ")
+	commands := []string{
+		"cd " + text.ShellWord(filepath.Join(dir, filepath.Base(a.Kept))),
+		"mkdir replaced",
+		"for f in " + present + `; do test ! -e "../$f" || mv "../$f" replaced || exit; done`,
 	}
 	if len(a.files) > 0 {
 		commands = append(commands, "mv "+strings.Join(a.files, " ")+" ..")
@@ -280,7 +283,9 @@ func (a *prepared) explain() error {
 	var readme strings.Builder
 	fmt.Fprintf(&readme, "These files of %s are as they were before 'oncelog repair'.\n"+
 		"Once the partition is as you want it, this directory can be removed.\n\n"+
-		"To put them back, stop every program that uses the log directory, and then:\n\n  (%s)\n", a.p.Partition, strings.Join(commands, " &&\n  "))
+		"Put them back only if nothing was appended since the repair, because they lack such records.\n"+
+		"Stop every program that uses the log directory, and then run these commands in bash.\n"+
+		"They keep the present files here, in the directory 'replaced':\n\n  (%s)\n", a.p.Partition, strings.Join(commands, " &&\n  "))
 	for _, n := range a.p.names {
 		if n.base != n.files.Base {
 			fmt.Fprintf(&readme, "\n%s had the name %s. Nothing else was changed.\n", segment.FileName(n.base, segment.KindLog), segment.FileName(n.files.Base, segment.KindLog))

@@ -1,7 +1,6 @@
 package repair
 
 import (
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,35 +10,49 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
+// The commands are pasted twice, in another partition that has files of the same names.
 func TestExplain_IsSafeToPaste(t *testing.T) {
-	for _, hasMoved := range []bool{false, true} {
-		dir, elsewhere := filepath.Join(t.TempDir(), "Ann's $data"), t.TempDir()
-		a := prepared{Kept: filepath.Join(dir, "kept"), p: &plan{}, fs: vfs.Machine(), dir: dir, files: []string{"old"}, fresh: []string{"new"}}
-		create := func(dir, name string) error { return os.WriteFile(filepath.Join(dir, name), nil, 0o644) }
-		has := func(dir, name string) bool {
-			_, err := os.Stat(filepath.Join(dir, name))
-			return err == nil
-		}
-		err := errors.Join(os.MkdirAll(a.Kept, 0o755), create(a.Kept, "old"), create(dir, "new"), create(elsewhere, "new"), a.explain())
+	must := func(err error) {
+		t.Helper()
 		if err != nil {
 			t.Fatal(err)
 		}
+	}
+	const partition = "Ann's $data"
+	// Each file has its first path as its content. The values are their paths after the commands.
+	moves := map[string]string{"kept/a": "a", "kept/b": "b", "a": "kept/replaced/a", "c": "kept/replaced/c"}
+	for _, name := range []string{partition, "renamed"} {
+		t.Chdir(t.TempDir())
+		for _, dir := range []string{partition, "other"} {
+			must(os.MkdirAll(filepath.Join(dir, "kept"), 0o755))
+			for path := range moves {
+				must(os.WriteFile(filepath.Join(dir, path), []byte(path), 0o644))
+			}
+		}
+		a := prepared{Kept: partition + "/kept", p: &plan{}, fs: vfs.Machine(), dir: partition, files: []string{"a", "b"}, fresh: []string{"c"}}
+		must(a.explain())
 		readme, err := os.ReadFile(filepath.Join(a.Kept, keptReadme))
-		if err == nil && hasMoved {
-			err = os.Rename(dir, dir+"2")
+		must(err)
+		if name != partition {
+			must(os.Rename(partition, name))
 		}
-		if err != nil {
-			t.Fatal(err)
+		_, commands, _ := strings.Cut(string(readme), ":\n\n")
+		for _, succeeds := range []bool{name == partition, false} {
+			shell := exec.CommandContext(t.Context(), "bash", "-c", commands)
+			shell.Dir = "other/kept"
+			if out, err := shell.CombinedOutput(); (err == nil) != succeeds {
+				t.Errorf("in %s, the commands\n%sprint %q and return %v", name, commands, out, err)
+			}
 		}
-		_, commands, _ := strings.Cut(string(readme), "and then:")
-		shell := exec.CommandContext(t.Context(), "bash", "-c", commands)
-		shell.Dir = filepath.Join(elsewhere, "kept")
-		if err := os.Mkdir(shell.Dir, 0o755); err != nil {
-			t.Fatal(err)
-		}
-		out, err := shell.CombinedOutput()
-		if (err != nil) != hasMoved || has(dir, "old") == hasMoved || has(dir, "new") || !has(elsewhere, "new") {
-			t.Errorf("the directory has moved: %t; wrong files are left by%s%s(%v)", hasMoved, commands, out, err)
+		for before, after := range moves {
+			if name != partition {
+				after = before
+			}
+			for _, path := range []string{filepath.Join(name, after), filepath.Join("other", before)} {
+				if got, err := os.ReadFile(path); string(got) != before {
+					t.Errorf("%s has %q, %v, want %q", path, got, err, before)
+				}
+			}
 		}
 	}
 }
