@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/bufpool"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -207,13 +208,14 @@ func checkAgain(ctx context.Context, f vfs.File, from, to int64) error {
 
 // Number of bytes that are rewritten at once, and between two syncs on a full disk.
 const (
-	rewriteBytes     = 1 << 20
+	rewriteBytes     = bufpool.BlockBytes
 	rewriteBytesFull = 64 << 10
 )
 
 // copyInPlace rewrites n bytes in place.
 func copyInPlace(f vfs.File, pos, n int64) error {
-	buffer := make([]byte, min(n, rewriteBytes))
+	buffer := bufpool.GetBlock()
+	defer bufpool.PutBlock(buffer)
 	for end := pos + n; pos < end; pos += rewriteBytes {
 		b := buffer[:min(end-pos, rewriteBytes)]
 		if n, err := (rewriting{f}).ReadAt(b, pos); n < len(b) {

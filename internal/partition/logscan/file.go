@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/bufpool"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -92,7 +93,9 @@ func isLegacy(f vfs.File, pos, size int64) (bool, error) {
 // process trims the file.
 func OnlyZeros(f vfs.File, pos, size int64) (bool, error) {
 	size = max(vfs.DataEnd(f, size), pos)
-	buffer := make([]byte, min(size-pos, windowBytes))
+	block := bufpool.GetBlock()
+	defer bufpool.PutBlock(block)
+	buffer := block[:windowBytes]
 	for pos < size {
 		n, err := f.ReadAt(buffer[:min(size-pos, int64(len(buffer)))], pos)
 		if err != nil && err != io.EOF {
@@ -119,7 +122,8 @@ const (
 // next. It returns its base offset and position, or -1 if it found none within the limits.
 func FindBatch(f vfs.File, pos, size, next int64) (baseOffset, at int64, err error) {
 	size = min(size, pos+FindBytesMax)
-	window := make([]byte, max(min(1<<20, size-pos), 0))
+	window := bufpool.GetBlock()
+	defer bufpool.PutBlock(window)
 	tries, checked, whole := 0, int64(0), []byte(nil)
 	for pos+batch.HeaderSize <= size {
 		w := window[:min(int64(len(window)), size-pos)]
@@ -168,7 +172,8 @@ func MarkerOf(b batch.Batch) *batch.Marker {
 
 // CopyRange copies n bytes between positions of two files, which may be the same.
 func CopyRange(to vfs.File, at int64, from vfs.File, pos, n int64) error {
-	buffer := make([]byte, min(n, 1<<20))
+	buffer := bufpool.GetBlock()
+	defer bufpool.PutBlock(buffer)
 	for n > 0 {
 		b := buffer[:min(n, int64(len(buffer)))]
 		if n, err := from.ReadAt(b, pos); err != nil && (err != io.EOF || n < len(b)) {

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/bufpool"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -28,7 +29,9 @@ func (s *Source) Overlay() (Source, error) {
 	if over.Gaps.Settled, err = s.isSettled(); err != nil {
 		return *s, err
 	}
-	check := pieceCheck{source: s}
+	block := bufpool.GetBlock()
+	defer bufpool.PutBlock(block)
+	check := pieceCheck{source: s, under: window{bytes: block[:0]}}
 	defer check.close()
 	for i := range s.References {
 		// References take little space, so the journal can refer to far more than recovery has to read.

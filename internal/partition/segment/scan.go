@@ -5,14 +5,13 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"sync"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/bufpool"
 )
 
-// scanBytes is the size of the reads of a Scanner. Larger reads are not faster, because
-// copy and checksum are the limit.
-const scanBytes = 1 << 20
+// scanBytes is the size of the reads of a Scanner.
+const scanBytes = bufpool.BlockBytes
 
 // BatchBytesMax limits the memory for one batch, whose length is part of the input. A
 // segment file cannot be larger.
@@ -32,8 +31,6 @@ func (e *TornError) Unwrap() error { return e.Err }
 // unwritten end of a file.
 var ErrZeros = errors.New("segment: zeros")
 
-var scanBuffers = sync.Pool{New: func() any { b := make([]byte, scanBytes); return &b }}
-
 // Scanner iterates over the batches of a file in order. It is not safe for concurrent
 // use.
 type Scanner struct {
@@ -45,7 +42,7 @@ type Scanner struct {
 	pos    int64 // of the current batch
 	next   int64 // of the one behind it
 	end    int64
-	buffer *[]byte
+	buffer *bufpool.Block
 	large  []byte // for batches that do not fit in buffer
 	start  int64  // file position of window[0]
 	window []byte
@@ -59,7 +56,7 @@ type Scanner struct {
 // With check it verifies framing and CRC of every batch, otherwise only the framing.
 // Close the scanner to release its buffer.
 func NewScanner(r io.ReaderAt, pos, end int64, check bool) *Scanner {
-	return &Scanner{r: r, pos: pos, next: pos, end: end, check: check, buffer: scanBuffers.Get().(*[]byte), start: pos}
+	return &Scanner{r: r, pos: pos, next: pos, end: end, check: check, buffer: bufpool.GetBlock(), start: pos}
 }
 
 // Next advances to the next batch. It returns false at the end, and at the first position
@@ -120,7 +117,7 @@ func (s *Scanner) bytes(pos, size int64) ([]byte, error) {
 	if s.start, s.window = pos, s.mapped.load(pos, size, s.end); s.window != nil {
 		return s.window[:size], nil
 	}
-	into := *s.buffer
+	into := s.buffer[:scanBytes]
 	if size > int64(len(into)) {
 		if err := s.enlarge(int(size)); err != nil {
 			return nil, err
@@ -163,7 +160,7 @@ func (s *Scanner) Err() error { return s.err }
 func (s *Scanner) Close() {
 	if s.buffer != nil {
 		s.mapped.end()
-		scanBuffers.Put(s.buffer)
+		bufpool.PutBlock(s.buffer)
 		s.buffer, s.window, s.batch = nil, nil, nil
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/basics/bufpool"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -72,7 +73,9 @@ func WritePieces(fsys vfs.FS, dir string, pieces []Piece, o WriteOptions) (writt
 		return nil, nil
 	}
 	slices.SortFunc(bases, cmp.Compare)
-	buffer := make([]byte, writeBytes)
+	block := bufpool.GetBlock()
+	defer bufpool.PutBlock(block)
+	buffer := block[:writeBytes:writeBytes]
 	for _, base := range bases {
 		wrote, err := writeSegment(fsys, o.Path(base), groups[base], o, buffer)
 		if err != nil {
