@@ -35,6 +35,9 @@ type FormatError struct {
 }
 
 func (e *FormatError) Error() string {
+	if e.Err == ErrTooLarge { // The size is at fault, and not the field that has it.
+		return fmt.Sprintf("%v: %s", e.Err, e.Reason)
+	}
 	return fmt.Sprintf("%v: %s at byte %d", e.Err, e.Reason, e.Pos)
 }
 
