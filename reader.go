@@ -52,6 +52,7 @@ type Reader struct {
 	current int       // index in results of the current one
 	drops   int       // how often results were dropped
 	unpacks int64     // the highest source.unpacked
+	ahead   readAhead
 	loans   loans
 	polls   polls
 
@@ -124,7 +125,9 @@ type ReaderOptions struct {
 	// offset. The zero value is the first record for a reader with a Group, and an error for
 	// others.
 	Reset Reset
-	// BytesMax limits how much is read at once, over all partitions; 0: 50 MiB.
+	// BytesMax limits how much is read at once, over all partitions. The reader keeps that memory until you have taken
+	// its records. It begins with 64 KiB, or one batch if that is larger, and reads more while you keep up.
+	// 0: 1 MiB, or 32 KiB for each partition if that is more, but at most 50 MiB.
 	BytesMax int
 	// ReuseRecords makes Poll use the memory of its earlier results again, so that it allocates nothing. Its records
 	// are then valid only until the next Poll, and the reader keeps the memory of eight results. Set it if you finish
@@ -312,21 +315,30 @@ func (r *Reader) Next(ctx context.Context) (*Record, error) {
 		return nil, err
 	}
 	defer r.leave()
-	oldest := (r.loans.last + 1) % nextLoans
-	l := &r.loans.next[oldest]
-	if err := r.advance(ctx, l); err != nil {
-		return nil, err
+	for {
+		l := r.loans.oldest() // A wait may replace the loans.
+		found, err := r.deliver(l)
+		if found {
+			r.loans.last = (r.loans.last + 1) % nextLoans
+			if r.guard.overlapped.Load() {
+				return l.record.Clone(), nil
+			}
+			return &l.record, nil
+		}
+		if err == nil {
+			_, err = r.fetch(ctx, readWaiting)
+		}
+		if err != nil {
+			return nil, err
+		}
 	}
-	r.loans.last = oldest
-	r.loans.hasNext = true
-	if r.guard.overlapped.Load() {
-		return l.record.Clone(), nil
-	}
-	return &l.record, nil
 }
 
 // Poll returns the next records, at least one and at most limit. It waits only if there is
 // none, and may return fewer than are available. A limit below 1 counts as 1.
+//
+// To poll without a wait, pass a timeout of 0. If a deadline has passed before the first Poll that gets it, Poll
+// still returns the records that are there. A loop that shares one deadline ends when that passes.
 //
 // The records are copies that belong to the caller, and stay valid. Small keys and values share blocks of at most
 // 4 KiB, so use Record.Clone if you keep only a few of them for a long time.
@@ -343,10 +355,15 @@ func (r *Reader) Poll(ctx context.Context, limit int) ([]Record, error) {
 		return nil, err
 	}
 	defer r.leave()
+	mode := readWaiting
+	if r.polls.isWithoutWait(ctx) {
+		ctx, mode = context.WithoutCancel(ctx), readNow
+	}
 	var l loan // It is not lent, because the caller gets copies.
-	if err := r.advance(ctx, &l); err != nil {
+	if err := r.advance(ctx, &l, mode); err != nil {
 		return nil, err
 	}
+	fetched := r.ahead.bytes
 	result := r.polls.begin(limit, r.options.ReuseRecords && !r.guard.overlapped.Load())
 	for found := true; found; {
 		s := r.reading[r.current] // It has just delivered a record, and mostly has the next ones too.
@@ -357,9 +374,29 @@ func (r *Reader) Poll(ctx context.Context, limit int) ([]Record, error) {
 		if len(result.records) >= limit {
 			break
 		}
-		found, _ = r.deliver(&l) // The next call returns the error again.
+		found = r.pollMore(ctx, &l, &fetched)
 	}
 	return r.polls.end(result), nil
+}
+
+// pollMore stores the next record in l, and reports whether there is one without a wait. It fetches on, so that small
+// fetches do not make the caller's transactions small, and adds their size to fetched. It leaves errors to the next
+// call, which meets them again.
+func (r *Reader) pollMore(ctx context.Context, l *loan, fetched *int) bool {
+	for {
+		found, err := r.deliver(l)
+		if found || err != nil {
+			return found
+		}
+		if !r.ahead.hasMore || *fetched >= r.pollBytes() {
+			r.drop()
+			return false
+		}
+		if any, _ := r.fetch(ctx, readChanged); !any || r.ahead.bytes == 0 {
+			return false
+		}
+		*fetched += r.ahead.bytes
+	}
 }
 
 // Records iterates over the records that exist when the loop begins. It may also return some that are
@@ -443,6 +480,9 @@ func (r *Reader) release() {
 
 // drop discards what was fetched and not returned.
 func (r *Reader) drop() {
+	if r.current < len(r.results) {
+		r.reading[r.current].view.Close()
+	}
 	r.loans.closeResults(r.results)
 	r.results, r.current = r.results[:0], 0
 	r.drops++
@@ -451,6 +491,7 @@ func (r *Reader) drop() {
 // keepUnpacked is the Keep function of the view of a source.
 func (r *Reader) keepUnpacked(s *source) *batch.Records {
 	kept := r.loans.keepDecoder(s.unpacked)
+	r.ahead.isBusy = true
 	r.unpacks++
 	s.unpacked = r.unpacks
 	return kept
@@ -459,14 +500,14 @@ func (r *Reader) keepUnpacked(s *source) *batch.Records {
 // find returns the source of a partition, or nil.
 func (r *Reader) find(tp TopicPartition) *source { return r.byName[tp] }
 
-// advance waits for the next record, and stores it in l.
-func (r *Reader) advance(ctx context.Context, l *loan) error {
+// advance stores the next record in l. If there is none and the mode does not wait, it returns context.DeadlineExceeded.
+func (r *Reader) advance(ctx context.Context, l *loan, mode readMode) error {
 	for {
 		if found, err := r.deliver(l); found || err != nil {
 			return err
 		}
-		if _, err := r.fetch(ctx, readWaiting); err != nil {
-			return err
+		if any, err := r.fetch(ctx, mode); !any {
+			return cmp.Or(err, context.DeadlineExceeded)
 		}
 	}
 }
@@ -642,7 +683,19 @@ type polls struct {
 	reused [nextLoans]pollResult // the last results, with ReuseRecords
 	newest uint                  // index in reused
 	count  int                   // of the records in the last result
-	timer  *time.Timer           // of idle; nil until that needs it
+
+	deadline time.Time // of the last call whose context had not ended
+}
+
+// isWithoutWait reports whether the deadline of ctx has passed, and no earlier call has had it in time. A loop under one
+// deadline would otherwise never end while it has a backlog.
+func (p *polls) isWithoutWait(ctx context.Context) bool {
+	deadline, _ := ctx.Deadline()
+	err := ctx.Err()
+	if err == nil {
+		p.deadline = deadline
+	}
+	return err == context.DeadlineExceeded && !deadline.Equal(p.deadline)
 }
 
 // begin returns an empty result for up to limit records.
@@ -691,20 +744,6 @@ func (p *polls) dropAbove(limit int) {
 			p.reused[i] = pollResult{}
 		}
 	}
-}
-
-// idle returns a channel that fires when a waiting reader should drop its large results, or nil if it has none.
-func (p *polls) idle() <-chan time.Time {
-	for i := range p.reused {
-		if p.reused[i].bytes() > keptPollBytes {
-			if p.timer == nil {
-				p.timer = time.NewTimer(time.Second)
-			}
-			p.timer.Reset(time.Second)
-			return p.timer.C
-		}
-	}
-	return nil
 }
 
 // pollResult has copies of records. Their keys and values share blocks of memory, because an allocation for each would

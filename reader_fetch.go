@@ -25,7 +25,8 @@ const (
 	readCopies  readMode = iota // what is there now
 	readInPlace                 // the same, for Scan
 	readWaiting                 // copies, as soon as there are any
-	readChanged                 // the same without a wait, for a store that is not read-only
+	readChanged                 // the same without a wait
+	readNow                     // readCopies without a wait for the bucket
 )
 
 // fetch reads on in the partitions, and reports whether there are any records. Everything that
@@ -49,7 +50,8 @@ func (r *Reader) fetchResults(ctx context.Context, mode readMode) (results []Fet
 	if err := r.followTopic(ctx); err != nil {
 		return nil, false, err
 	}
-	o := FetchOptions{Isolation: r.options.Isolation, BytesMax: r.options.BytesMax, Results: r.results}
+	o := FetchOptions{Isolation: r.options.Isolation, BytesMax: r.fetchBytes(), Results: r.results, inTurns: true}
+	r.ahead.bytes = 0
 	switch {
 	case mode == readInPlace:
 		r.askAll()
@@ -60,6 +62,10 @@ func (r *Reader) fetchResults(ctx context.Context, mode readMode) (results []Fet
 		results, err = r.fetchView(ctx, o)
 	case mode == readCopies: // an append can return before it has ended the watches, so all sources are read
 		r.askAll()
+		results, err = r.fetchView(ctx, o)
+	case mode == readNow, mode == readChanged && r.store.options.ReadOnly:
+		r.askAll()
+		o.NoBucketWait = true
 		results, err = r.fetchView(ctx, o)
 	case r.store.options.ReadOnly:
 		r.askAll()
@@ -77,13 +83,12 @@ func (r *Reader) fetchResults(ctx context.Context, mode readMode) (results []Fet
 			err := r.reset(r.reading[i], f.Err)
 			return nil, err == nil, err
 		}
-		if f.Len() > 0 { // start with the partitions after this one next time, because there may have been no room for them
-			any, r.next = true, (r.reading[i].index+1)%len(r.sources)
-		} else if v := &r.reading[i].view; f.NextOffset() > v.Position { // compaction has left no batch before the end
+		if v := &r.reading[i].view; f.Len() == 0 && f.NextOffset() > v.Position { // compaction has left no batch before the end
 			v.Position = f.NextOffset()
 		}
 	}
-	return results, any, nil
+	r.noteFetch(results)
+	return results, r.ahead.bytes > 0, nil
 }
 
 // begin starts with the current result.
@@ -205,8 +210,9 @@ func (r *Reader) fetchChanged(ctx context.Context, o FetchOptions, waits bool) (
 		case index := <-r.watches.changed:
 			r.markChanged(index)
 		case <-pending:
-		case <-r.polls.idle():
-			r.polls.dropAbove(keptPollBytes)
+		case <-r.ahead.idle():
+			r.releaseIdle()
+			o.BytesMax = r.fetchBytes()
 		case <-r.layoutChanged:
 			if err := r.followTopic(ctx); err != nil {
 				return nil, err
@@ -305,6 +311,7 @@ func (r *Reader) awaitAppends(ctx context.Context, o FetchOptions) ([]FetchResul
 		if err != nil || slices.ContainsFunc(results, endsWait) {
 			return results, err
 		}
+		r.releaseIdle()
 		err = r.files().Await(ctx, r.followed.seen)
 		closeAll(results)
 		if err == nil {

@@ -147,10 +147,9 @@ const nextLoans = 8
 // reader no longer needs is kept here while a loan points to it, and goes back to its pool afterwards.
 // The garbage collector frees what is still lent when the reader is closed.
 type loans struct {
-	loops   []*readerLoop // those that have ended are used again
-	next    [nextLoans]loan
-	last    uint // index in next of the newest record
-	hasNext bool // Next has returned a record
+	loops []*readerLoop // those that have ended are used again
+	next  []loan        // empty until Next needs them
+	last  uint          // index in next of the newest record
 
 	results  []FetchResult
 	decoders []keptDecoder
@@ -175,6 +174,25 @@ func (o *loans) unusedLoop() *readerLoop {
 	return l
 }
 
+// oldest returns the loan for the next record of Next.
+func (o *loans) oldest() *loan {
+	if o.next == nil {
+		o.next = make([]loan, nextLoans)
+	}
+	return &o.next[(o.last+1)%nextLoans]
+}
+
+// forget leaves all lent memory to the garbage collector, which frees it once the program no longer points to it.
+// The reader must have no results.
+func (o *loans) forget() {
+	for _, l := range o.loops {
+		if !l.running.Load() || l.hasGuard {
+			l.loan = loan{}
+		}
+	}
+	*o = loans{loops: o.loops}
+}
+
 // endOlder ends the loans of Next except the newest. Without it, a program that seeks before each
 // record would keep a whole result for each loan.
 func (o *loans) endOlder() {
@@ -192,9 +210,6 @@ func (o *loans) needs(f *Fetched, unpacked int64) bool {
 		if l.running.Load() && !l.hasGuard && l.pointsTo(f, unpacked) {
 			return true
 		}
-	}
-	if !o.hasNext {
-		return false
 	}
 	for i := range o.next {
 		if o.next[i].pointsTo(f, unpacked) {

@@ -41,6 +41,9 @@ type segmentReader struct {
 // readSegment reads from the i-th segment into f, up to bound. ended is true if the segment
 // ends before the requested offset.
 func (l *Log) readSegment(f *Fetched, v *view, i int, bound int64, o ReadOptions) (ended bool, err error) {
+	if o.NoOversize && o.BytesMax < batch.HeaderSize { // No batch fits, as in the last partitions of a full fetch.
+		return false, nil
+	}
 	s := v.segments[i]
 	h, err := s.Acquire()
 	if err != nil {

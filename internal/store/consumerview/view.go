@@ -61,20 +61,25 @@ type View struct {
 	batch batch.Batch
 	err   error
 
-	records batch.Records
-	inBatch bool  // records may have more
-	left    int32 // records of the batch that are not read yet
+	records    batch.Records
+	inBatch    bool  // records may have more
+	left       int32 // records of the batch that are not read yet
+	isUnpacked bool  // records has memory for decompressed records
 
 	waiting  []index.AbortedTxn // aborted transactions of the result, by first offset
 	begun    int                // number of aborted transactions that have begun
 	aborting map[int64]struct{} // producers of the aborted transactions that have begun and not ended
 }
 
-// Close releases the memory of decompressed records. The View can be used again after
-// Reset.
+// Close releases the memory of decompressed records, and keeps no pointer into the result. Next calls it at the end of
+// each result, so that a reader of many partitions does not keep a batch for each. The View can be used again after Reset.
 func (v *View) Close() {
-	v.offerRecords()
+	if v.isUnpacked {
+		v.offerRecords()
+	}
 	v.records.Close()
+	v.isUnpacked = false
+	v.rest, v.batch = nil, nil
 }
 
 // offerRecords lets Keep take over the memory of the decompressed records.
@@ -105,6 +110,7 @@ func (v *View) Next() bool {
 			if len(v.rest) == 0 {
 				// Not earlier: within a result the position follows the records.
 				v.Position = v.end
+				v.Close()
 				return false
 			}
 			if v.err = v.beginBatch(); !v.inBatch {
@@ -173,7 +179,7 @@ func (v *View) NextBatch() (b batch.Batch, aborted bool, err error) {
 }
 
 // Record returns the current record. Its Key, Value and Headers are valid until Next
-// reaches another batch.
+// reaches another batch or the end of the result.
 func (v *View) Record() *batch.Record { return v.records.Record() }
 
 // Batch returns the batch that contains Record.
@@ -252,6 +258,7 @@ func (v *View) isAbortMarker(b batch.Batch) (bool, error) {
 func (v *View) decode(b batch.Batch) {
 	if b.Codec() != batch.CodecNone {
 		v.offerRecords()
+		v.isUnpacked = true
 	}
 	v.records.Limit = recordBytesMax
 	v.records.Reset(b)

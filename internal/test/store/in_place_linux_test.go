@@ -182,7 +182,7 @@ func TestScan_FunctionFailsOrMovesReader(t *testing.T) {
 // the last page of that result, and in a later one. Each record takes 1070 bytes.
 func TestScan_FileIsCut(t *testing.T) {
 	sample.Slow(t)
-	for _, size := range []int64{0, 11*1070 + 200, 100_000, 244*1070 - 500, 700_000} {
+	for _, size := range []int64{0, 11*1070 + 200, 40_000, 61*1070 - 500, 700_000} {
 		onBothSystems(t, oncelog.Options{}, func(b *mappedBed) {
 			r := b.reader()
 			end, err := b.scan(r, 0, func(record *oncelog.Record) {
@@ -191,7 +191,7 @@ func TestScan_FileIsCut(t *testing.T) {
 				}
 			})
 			position, _ := r.Position(partition(0))
-			if size < 256<<10 && (!errors.Is(err, oncelog.ErrFault) || !strings.Contains(err.Error(), b.path()) || position != 10) {
+			if size < 64<<10 && (!errors.Is(err, oncelog.ErrFault) || !strings.Contains(err.Error(), b.path()) || position != 10) {
 				b.Errorf("cut at %d: position %d: %v", size, position, err)
 			}
 			if err == nil || position > end {

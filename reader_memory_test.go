@@ -1,0 +1,212 @@
+package oncelog
+
+import (
+	"context"
+	"errors"
+	"runtime"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+	"weak"
+
+	"github.com/oncelog/oncelog/batch"
+)
+
+// backlog is a store whose topic "t" has records that wait for a reader.
+type backlog struct {
+	*Store
+	t *testing.T
+}
+
+func newBacklog(t *testing.T, partitions int) *backlog {
+	s, err := Open("data", Options{FS: NewMemFS(), Direct: true})
+	b := &backlog{s, t}
+	b.ok(err)
+	t.Cleanup(func() { s.Close(context.Background()) })
+	b.ok(s.CreateTopic(t.Context(), "t", TopicConfig{Partitions: partitions}))
+	return b
+}
+
+func (b *backlog) ok(err error) {
+	b.t.Helper()
+	if err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+// add appends n batches with one value each to a partition.
+func (b *backlog) add(index int32, n, size int, codec batch.Codec) {
+	ctx := b.t.Context()
+	p, err := b.NewProducer(ctx, ProducerOptions{Compression: codec})
+	b.ok(err)
+	for range n {
+		_, err := p.SendTo(ctx, TopicPartition{Topic: "t", Index: index}, Message{Value: make([]byte, size)})
+		b.ok(errors.Join(err, p.Flush(ctx)))
+	}
+	b.ok(p.Close(ctx))
+}
+
+func (b *backlog) reader(o ReaderOptions) *Reader {
+	o.Topic = "t"
+	r, err := b.NewReader(o)
+	b.ok(err)
+	b.t.Cleanup(r.Close)
+	return r
+}
+
+func (b *backlog) next(r *Reader) *Record {
+	record, err := r.Next(b.t.Context())
+	b.ok(err)
+	return record
+}
+
+func fetchedBytes(r *Reader) (n int) {
+	for _, f := range r.results {
+		n += f.Len()
+	}
+	return n
+}
+
+func TestReader_FetchFollowsCaller(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBacklog(t, 4)
+		for index := range int32(4) {
+			b.add(index, 150, 10_000, batch.CodecNone)
+		}
+		r := b.reader(ReaderOptions{})
+		b.next(r)
+		if n := fetchedBytes(r); n > 64<<10 {
+			t.Errorf("the first fetch has %d bytes", n)
+		}
+		largest := 0
+		for range 300 {
+			b.next(r)
+			largest = max(largest, fetchedBytes(r))
+		}
+		if largest < 1000<<10 || largest > 1<<20 {
+			t.Errorf("the largest fetch for a fast caller has %d bytes, want about 1 MiB", largest)
+		}
+		for range 250 {
+			time.Sleep(200 * time.Millisecond)
+			b.next(r)
+		}
+		if n := fetchedBytes(r); n > 128<<10 {
+			t.Errorf("a fetch for a slow caller has %d bytes", n)
+		}
+	})
+}
+
+func TestReader_NoPartitionStarves(t *testing.T) {
+	for name, sizes := range map[string][]int{
+		"large batches among small ones": {100, 100_000, 100},
+		"room for one small batch":       {15_000, 100},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBacklog(t, len(sizes))
+			for index, size := range sizes {
+				b.add(int32(index), 400_000/max(size, 1000), size, batch.CodecNone)
+			}
+			r := b.reader(ReaderOptions{BytesMax: 16_000})
+			bytes := make([]int, len(sizes))
+			for range 2 * len(sizes) {
+				_, err := r.fetch(t.Context(), readWaiting)
+				b.ok(err)
+				for _, f := range r.results {
+					bytes[f.Index] += f.Len()
+				}
+				for found := true; found; b.ok(err) {
+					found, err = r.deliver(new(loan))
+				}
+			}
+			for index, n := range bytes {
+				if n < 30_000 {
+					t.Errorf("partition %d has got %d bytes in two rounds", index, n)
+				}
+			}
+		})
+	}
+}
+
+func TestReader_IdleKeepsNoRecords(t *testing.T) {
+	for _, codec := range []batch.Codec{batch.CodecNone, batch.CodecSnappy} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newBacklog(t, 3)
+			r := b.reader(ReaderOptions{})
+			var values []weak.Pointer[byte]
+			for index := range int32(3) {
+				b.add(index, 1, 100_000, codec)
+				values = append(values, weak.Make(&b.next(r).Value[0]))
+			}
+			b.add(0, 1, 100_000, codec)
+			kept := b.next(r)
+			for range 5 { // No single wait is long.
+				ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+				if _, err := r.Next(ctx); !errors.Is(err, context.DeadlineExceeded) {
+					t.Fatal(err)
+				}
+				cancel()
+			}
+			if kept.Offset != 1 || len(kept.Value) != 100_000 {
+				t.Errorf("%v: the last record has changed", codec)
+			}
+			runtime.GC()
+			runtime.GC() // The pools take two collections.
+			for i, value := range values {
+				if value.Value() != nil {
+					t.Errorf("%v: the batch of partition %d is still in memory", codec, i)
+				}
+			}
+		})
+	}
+}
+
+func TestPoll_FetchesUpToItsLimit(t *testing.T) {
+	b := newBacklog(t, 2)
+	b.add(0, 50, 10_000, batch.CodecNone)
+	b.add(1, 50, 10_000, batch.CodecNone)
+	records, err := b.reader(ReaderOptions{}).Poll(t.Context(), 90)
+	if len(records) != 90 {
+		t.Errorf("%d records, %v; want 90", len(records), err)
+	}
+}
+
+func TestPoll_DeadlineHasPassed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBacklog(t, 1)
+		b.add(0, 4, 10, batch.CodecNone)
+		r := b.reader(ReaderOptions{BytesMax: 1})
+		want := func(ctx context.Context, n int, wantErr error) {
+			t.Helper()
+			if records, err := r.Poll(ctx, 1); len(records) != n || !errors.Is(err, wantErr) {
+				t.Fatalf("%d records, %v; want %d, %v", len(records), err, n, wantErr)
+			}
+		}
+		loop, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		want(loop, 1, nil)
+		time.Sleep(2 * time.Second)
+		want(loop, 0, context.DeadlineExceeded)
+
+		canceled, cancel := context.WithCancel(t.Context())
+		cancel()
+		want(canceled, 0, context.Canceled)
+
+		now, cancel := context.WithTimeout(t.Context(), 0)
+		defer cancel()
+		for range 3 {
+			want(now, 1, nil)
+		}
+		want(now, 0, context.DeadlineExceeded)
+	})
+}
+
+func TestSend_ErrorOfLargeRecord(t *testing.T) {
+	b := newBacklog(t, 1)
+	p, err := b.NewProducer(t.Context(), ProducerOptions{})
+	b.ok(err)
+	_, err = p.SendAndWait(t.Context(), "t", Message{Value: make([]byte, 2<<20)})
+	if !errors.Is(err, batch.ErrTooLarge) || strings.Contains(err.Error(), "at byte") {
+		t.Errorf("%v, want an error about the size alone", err)
+	}
+}
