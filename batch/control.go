@@ -32,6 +32,11 @@ func (t ControlType) String() string {
 
 // Sizes of a marker. Of a longer key or value only these bytes are read: later versions
 // only add fields.
+//
+// A marker is a control batch with one record. Its key has an int16 version and an int16 ControlType, and its value has
+// an int16 version and an int32 coordinator epoch. Control records of other types than abort and commit are skipped.
+// oncelog writes markers of 78 bytes, with sequence −1 and no headers. A marker has the epoch of its transaction's
+// batches, or one more with transaction protocol version 2.
 const (
 	controlKeySize  = 4 // version, type
 	markerValueSize = 6 // version, coordinator epoch

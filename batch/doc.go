@@ -35,8 +35,8 @@
 //
 // # Format
 //
-// A batch has a header of 61 bytes. The records follow the header, and are compressed
-// together if its attributes name a codec. A record is encoded as
+// A batch has a header of 61 bytes, which header.go draws. control.go has the format of markers. The records follow the
+// header, and are compressed together if its attributes name a codec. A record is encoded as
 //
 //	length  attributes  timestamp  offset  key     key  value   value  header  headers
 //	varint  int8 = 0    delta      delta   length       length         count
@@ -50,4 +50,27 @@
 // A varint is zig-zag encoded in groups of 7 bits, lowest group first, and takes at most
 // 5 bytes (a varlong: 10). Length −1 means null. The length of a record does not include
 // the length field itself.
+//
+// A batch that compaction or a repair has emptied has a record count of 0.
+//
+// An append from a client must be one batch with base offset 0, a known codec and no control bit. Its records must be
+// complete, with offset deltas 0, 1, 2 and so on, and with timestamps within the topic's bounds. A producer id requires
+// an epoch and a sequence, and a transactional batch requires a producer id.
+//
+// The broker sets the base offset and the leader epoch. It changes the max timestamp, the timestamp type and the CRC
+// only if the topic uses LogAppendTime or the max timestamp was wrong.
+//
+// # Compression
+//
+// The attributes name a codec by its id:
+//
+//  1. gzip has one or more members, and other bytes after a member are ignored. The package writes one member, by
+//     default at level 6.
+//  2. snappy has the framing that snappy.go draws. One raw block without that header is also accepted, and so are
+//     concatenated streams. A copy with offset 0 is an error. The package writes blocks of 32 KiB of input.
+//  3. lz4 has one frame with independent blocks, which lz4.go draws. The checksums of the header and the blocks are
+//     verified. The content size, the content checksum and trailing bytes are ignored. The package writes blocks of 64
+//     KiB, without a content size or a checksum.
+//  4. zstd has frames and skippable frames, whose window may be up to 128 MiB. The package writes one frame without a
+//     checksum, with a window of up to 2 MiB.
 package batch

@@ -21,6 +21,10 @@ import (
 //
 // The CRC covers the batch from the attributes on. Base offset, length, leader epoch and
 // magic are not covered.
+//
+// Numbers are big-endian and signed, and the length counts the bytes after its own field. The lowest three bits of the
+// attributes have the codec. Bit 3 means LogAppendTime, bit 4 a transactional batch, bit 5 a control batch, and bit 6
+// that the base timestamp is a delete horizon.
 const (
 	HeaderSize = 61 // bytes before the records
 	// OverheadSize is the size of the fields that batchLength does not count.

@@ -43,7 +43,7 @@
 package broker
 
 // The rest of this file describes the implementation. The broker uses the store through its public API, and also
-// imports a few internal packages. docs/internals/architecture.md shows how to add a Kafka API.
+// imports a few internal packages. CONTRIBUTING.md shows how to add a Kafka API.
 //
 // # The checks of a request
 //
@@ -83,4 +83,5 @@ package broker
 // In a cluster, it adds one that follows the node's role, one that renews the lease, one that frees stuck producers for
 // up to ten seconds after an election, and one that ends overdue requests without ever touching the store.
 //
-// The reasons for the design are in broker-io.md, quotas.md and forwarding.md in docs/internals/decisions.
+// doc_io.go has the reasons for the way in which the broker reads, writes and forwards, and package quota has those for
+// the quotas.

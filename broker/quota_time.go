@@ -11,6 +11,9 @@ import (
 //
 // The system measures the processor time of threads, so the goroutine stays on its thread meanwhile. Only requests
 // under a request_percentage pay for that.
+//
+// Subtracting each wait from the elapsed time would fail at the first one that is forgotten. Work that a handler leaves
+// to other goroutines is free. On systems other than Linux, macOS, FreeBSD and Windows, the elapsed time counts.
 type stopwatch struct {
 	began   time.Time
 	pinned  bool

@@ -10,7 +10,20 @@ import (
 // A request or a response holds memory while it is on its way, and the client decides how long that takes. No way of
 // sharing the memory helps against enough slow clients, because each needs its whole message before it gives anything
 // back. So a transfer that is slow while memory is short moves to the spool, and continues from there without memory.
-// See upload and outlet for the two directions, and docs/internals/decisions/broker-io.md for the alternatives.
+// See upload and outlet for the two directions.
+//
+// The cost is that the bytes of such a transfer pass through the page cache once more. The alternatives do not work for
+// any number of clients. With a separate share of the memory, slow clients would wait for each other until their
+// requests time out. Charging only the bytes that have arrived fills the memory with partial frames, none of which can
+// finish. Closing slow connections makes their clients send the same request again.
+//
+// The spool must not take an overload. Requests that shared it equally would all time out, and their clients would send
+// them again for ever. So the broker stops reading a request that only lacks memory. Large requests are written to the
+// spool one at a time, beginning with the one nearest to its end, and pause while complete requests exceed the request
+// memory. Every eighth turn goes to the oldest request, so that smaller ones cannot starve it.
+//
+// A fetch that waits for records gives its memory back, and reads again afterwards. Ending such waits when memory is
+// short would not help, because their clients ask again at once.
 //
 // The goroutine of a transfer notices the delay itself, through the deadline of its socket. A fast transfer therefore
 // costs no more than that deadline.

@@ -17,17 +17,34 @@ import (
 // advance owns the disk space that a log has allocated and does not use yet: the ends of its unsealed
 // segments, and the prepared file of its next segment.
 //
-// A busy log needs that space, because an allocation can keep an append waiting for a long time. A quiet log
-// would only waste it. The amount therefore follows the recent traffic, and a timer takes it back when the
-// traffic has ended. On a full disk, advanceSet takes it back from all logs. Neither takes a lock of the log,
-// so they can run while the log appends, and any caller may start them.
-// docs/internals/decisions/disk-space.md has the rejected alternatives.
+// A busy log needs that space, because an allocation can keep an append waiting for a long time. A quiet log would only
+// waste it. The amount therefore follows the recent traffic, and a timer takes it back when the traffic has ended. On a
+// full disk, advanceSet takes it back from all logs. Neither takes a lock of the log, so they can run while the log
+// appends, and any caller may start them.
 //
 // A step of the active segment and the next segment each get twice what the log has appended in the last 5 to
 // 10 seconds, between segment.ClaimBytes and stepMax. Without traffic, a step is the size of the segment, up to
 // quietStepMax. Neither exceeds 1/freeShare of the free space, except that a segment always grows by one claim.
 // Neither exceeds the size of the active segment or twice that of the previous one, whichever is more, because
 // segments that are rolled by age stay small.
+//
+// The cost is that a partition which is new or becomes busy again starts with small steps, and its first appends may
+// wait for a few allocations. The alternatives are worse:
+//
+//   - Allocating nothing in advance, as Kafka does, makes appends wait for the file system. It also detects a full disk
+//     only when the write buffer is written back, after the append was acknowledged.
+//   - Sizing by the segment alone leaves the space with every large partition that has become quiet.
+//   - Allocating further ahead costs disk space, and does not shorten the longest append.
+//   - A budget for the whole store would need a setting, and would slow busy partitions down on a disk that has plenty
+//     of space.
+//
+// An operation that finds no space makes all logs of the store give theirs back, and frees the removed segments, so an
+// append is refused only if the disk is really full. The other logs may be appending meanwhile, so appends claim their
+// space in small steps, at the cost of one uncontended lock for each. A cluster refuses records long before a disk is
+// full, so a node gives the space back as soon as it measures too little.
+//
+// Separate stores, and logs that do not share their Workers, give space back only for their own operations. On btrfs, a
+// segment can keep up to 1 MiB beyond its end, which du does not show.
 type advance struct {
 	// Set by init.
 	log *Log

@@ -18,7 +18,14 @@ import (
 //     new recovery point is removed instead.
 //  2. They never take the space of a reserve.
 //
-// A later checkpoint or Close writes what was left out. docs/internals/decisions/disk-space.md has the alternatives.
+// A later checkpoint or Close writes what was left out. An index that cannot be brought up to date is removed, because
+// recovery trusts an existing index and rebuilds a missing one. The cost is that the next start may read the active
+// segments completely. A stop that has left files out writes no clean-shutdown marker, because Kafka would then not
+// rebuild the producer state. The alternatives are worse:
+//
+//   - Reserving their space would take about 20 KiB for each partition, and more for large segments, on every disk and
+//     at all times.
+//   - Leaving the recovery point behind would keep the journal from ever being freed, so that no transaction could end.
 
 // isReserveExposed reports whether the free space of the disk belongs to a reserve that was released.
 func (l *Log) isReserveExposed() bool {

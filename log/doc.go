@@ -140,5 +140,22 @@ package log
 //
 // # Recovery
 //
-// Where a log ends is decided in internal/partition/logscan, for Load, Verify and PlanRepair alike. This
-// package builds its state in memory from that plan, and applies it to the files.
+// Where a log ends is decided in internal/partition/logscan, for Load, Verify and PlanRepair alike. This package builds
+// its state in memory from that plan, and applies it to the files. doc_recovery.go has the rules.
+//
+// # A write-ahead log has calls of its own
+//
+// Truncate promises never to remove what readers may have seen, and a Raft log must do exactly that. Rewind is
+// therefore a second call, and not an option that changes the first. It refuses batches with a producer, so the
+// producer state and the outcomes of transactions never go back, and nothing has to be replayed. Reset is a third call,
+// because a Rewind to a wrong offset should not delete the whole log.
+//
+// AppendRecords stores each record as a batch of its own. Cutting inside a batch would have to rewrite it, which a
+// crash could tear together with acknowledged records. The cost is a header of 61 bytes for each record.
+//
+// Reset is not atomic. That would need a new state in oncelog.points, which earlier releases cannot read. A crash
+// leaves a prefix of the old log instead, which every replica must handle anyway.
+//
+// Only a rolled segment can be removed, so DeleteRecords rolls a log without a store once half of its active segment is
+// deleted. Punching holes would avoid the roll, but Kafka could no longer read the file. Rolling after every deletion
+// would multiply the syncs of a log that is used as a queue, so at least 256 KiB must be deleted.

@@ -11,6 +11,18 @@ import (
 // producer snapshot, for which the index files may lack entries too. Its size alone makes these files due in a busy
 // log. In a quiet log its age does, and the smaller the lag is, the older it may get. So an idle log soon has nothing
 // to recover, and a trickle of records does not cause several syncs for each. It is safe for concurrent use.
+//
+// With a journal, checkpoints are frequent, and syncing three small files per partition each time is expensive. A
+// checkpoint therefore lets the offset and time indexes lag, because recovery can rebuild them from the batches. The
+// producer snapshot lags with them. The cost is that recovery reads up to 16 MiB more of a log that was written
+// recently.
+//
+// A fixed age would make a trickle over many partitions sync four files for each small record. Age therefore never
+// applies to less than lagBytesMin, nor to less than the snapshot would take. It also waits while the disk has less
+// than 16 MiB free.
+//
+// The transaction index is always written. An aborted transaction may have begun in a segment that is gone, so its
+// entry cannot always be rebuilt.
 type lag struct {
 	from  atomic.Int64 // AppendedBytes at the newest snapshot; negative if that is from before the opening
 	since atomic.Int64 // ms: when a snapshot was last stored, or last was due by age

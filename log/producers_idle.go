@@ -19,8 +19,9 @@ import (
 //
 // The file has lengths of running time, and no time of day. So neither downtime nor a wrong clock makes a producer
 // older, and a producer that retries after a long downtime is still known. A file that is stale or lost only makes
-// producers expire later, so it is never synced. docs/internals/decisions/indexes-and-producer-state.md has the
-// alternatives.
+// producers expire later, so it is never synced. The cost is that producers expire slowly in a program that runs only
+// briefly. The timestamps of records cannot serve instead, because they come from clients. The modification time of a
+// snapshot would let downtime, a wrong clock or a copy make a producer older, and its retry would be stored twice.
 type idleTimes struct {
 	// The moment at which the log was loaded.
 	loadedAt    int64 // wall time in ms

@@ -15,6 +15,14 @@ import (
 // lackOriginal is the lack of a retry whose original the producer table does not know, because the table was loaded from
 // a snapshot. Each request reads one more step of the local segments, backwards, and gives its batches to the table.
 // The table keeps the position, so all retries together pass over the log at most once.
+//
+// Kafka's snapshots have only the last batch of each producer, and a client may retry five. The search begins again
+// each time that the log is opened or truncated. A real retry is near the end of the log. A batch that was never stored
+// can cost the whole pass, and only its own request waits for that.
+//
+// A file with all five batches would not help after an upgrade or on Kafka's directories. Answering by the sequence
+// numbers alone would acknowledge batches that were never stored, because a partition accepts any first sequence of a
+// new producer.
 var lackOriginal = &lack{
 	what:    "its producer's batches from before the last snapshot",
 	request: func(ctx context.Context, l *Log, _ demand) error { return l.searchStep(ctx) },

@@ -14,11 +14,11 @@ import (
 // earlier or a later one than the commit that the transaction log ends with. A marker ends
 // whatever is ongoing, so the commit must recognise its own records.
 //
-// With transactions of version 2 the epoch does that. Otherwise the record of the decision has
-// a header, which Kafka ignores: a varint for each partition, in their order, with the first
-// offset of the transaction there. A commit whose record has no room for that is made durable.
-// Then the partitions have the markers of earlier transactions before it is decided, and its own
-// before the next one begins.
+// With transactions of version 2 the epoch does that. Otherwise the PrepareCommit record has the header oncelog.firsts,
+// which Kafka ignores. It holds a signed varint for each partition, ordered by topic and index, with the first offset
+// of the transaction there. −1 means no records, and −2 means unknown. A commit whose record has no room for that is
+// made durable. Then the partitions have the markers of earlier transactions before it is decided, and its own before
+// the next one begins.
 
 const firstsHeader = "oncelog.firsts"
 

@@ -19,6 +19,28 @@ import (
 //
 // An id whose newest record is that of a prepared transaction has lost nothing: its records were durable
 // before that one, and every later record is durable before it has any effect. It stays as it is.
+//
+// The internal topics use the strongest mode in the store. Before a store serves after a power loss, it takes these
+// steps:
+//
+//  1. It completes decided transactions and syncs their markers. Ongoing records in a partition may belong to an
+//     earlier or a later transaction, so a commit covers only the records that it recognizes (see firsts.go), and the
+//     others are aborted.
+//  2. It aborts transactions that the transaction log does not list, with an epoch above all known epochs.
+//  3. It aborts ongoing transactions that have an os partition (EventTorn), or an offset beyond the surviving end of a
+//     partition.
+//  4. If the transaction log used os durability, it gives every transactional id a new producer id. Surviving clients
+//     get ErrInvalidIDMapping or are fenced.
+//
+// Steps 2 to 4 leave a prepared transaction and its id alone. docs/internals/decisions/transactions.md has the reasons
+// for steps 2 and 4.
+//
+// The manifest marks the affected topics until this is done, so an interrupted startup repeats it. An unavailable
+// partition is handled when it opens. As long as a decided transaction waits for such a partition, or part of the
+// transaction log is unreadable, every startup repeats steps 3 and 4.
+//
+// A changed boot id identifies a power loss. Without a boot id, every crash counts as one, and so does a crash of Kafka
+// if the directory is then opened with os durability.
 
 // pendingRenewal is the pending state of a stale id between two transactions.
 const pendingRenewal State = -2

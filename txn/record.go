@@ -12,9 +12,50 @@ import (
 	"github.com/oncelog/oncelog/internal/store/statetopic"
 )
 
-// Records of __transaction_state, in both versions that Kafka's brokers write. Version 0
-// is that of Kafka 3.x, and of later releases at transaction.version 0. The key has the
-// transactional id. A record without a value removes the id.
+// This file has the records of __transaction_state, in both versions that Kafka's brokers write. Numbers are big-endian
+// and signed, and times are in ms since 1970.
+//
+// __transaction_state has one uncompressed record for each change, and the newest record of a key holds the complete
+// state of a transactional id. An id belongs to partition abs(h) mod n, where h is Java's String.hashCode, with −2³¹
+// counted as 0, and n is the topic's partition count.
+//
+// The key is an int16 version 0, an int16 length and the transactional id. A null value means that the id is forgotten.
+// Version 1 of the value has these fields:
+//
+//	Field        Type           Meaning
+//	version      int16          1
+//	producer id  int64
+//	epoch        int16          For a decision under protocol version 2, the raised epoch that its markers have.
+//	timeout      int32          In milliseconds.
+//	state        int8           0 Empty, 1 Ongoing, 2 PrepareCommit, 3 PrepareAbort, 4 CompleteCommit, 5
+//	                            CompleteAbort. 6 Dead and 7 PrepareEpochFence are never written.
+//	partitions   compact array  Each element has a compact string topic, a compact array of int32, and tags. It is
+//	                            null in Empty, and empty in the Complete states.
+//	last update  int64          A time.
+//	start        int64          A time, or −1 before the first transaction.
+//	tags                        An unsigned varint count, then the number, size and value of each tag.
+//
+// A compact array or string starts with its length plus 1 as an unsigned varint, where 0 means null. Version 0, which
+// Kafka 3.x and transaction.version=0 write, has no tags, and uses int16 string lengths and int32 array lengths.
+//
+//	  Tag  Type   Default  Meaning
+//	    0  int64       −1  The producer id before this change.
+//	    1  int64       −1  The next producer id, when the epochs are used up.
+//	    2  int16        0  2 if the client uses transaction protocol version 2.
+//	    3  int16       −1  The epoch of a client that took over a prepared transaction (KIP-939). Its producer id
+//	                       is in tag 1.
+//	10000  int16           The epoch before the one that this client last requested, if the other fields do not
+//	                       imply it.
+//	10001                  The state of two-phase commit, from the first prepared transaction of the id on; see
+//	                       two_phase_record.go.
+//	10002  empty           WriteTxnMarkers has aborted a part of the ongoing transaction, so it cannot commit.
+//
+// Only oncelog writes the tags from 10000 on. firsts.go describes the one header that a record can have.
+//
+// oncelog writes the version of the newest record that it finds, so that the Kafka release that wrote the log can still
+// read it. A topic that oncelog created gets version 1, and an empty topic from Kafka gets version 0. Tags 10001 and
+// 10002 always require version 1, which Kafka reads since 3.5. With version 0, a retry after a crash may be refused, as
+// in Kafka. Records with unknown versions are skipped with an event, and unknown tags below 10000 are preserved.
 
 const (
 	keyVersion   = 0

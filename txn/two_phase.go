@@ -19,6 +19,44 @@ type PrepareOptions struct {
 	Consumed []storage.TopicPartition
 }
 
+// Two-phase commit keeps one id on each side. The database decides the outcome of a prepared transaction, by committing
+// its id or not. The transaction log keeps the id of the prepared transaction and that of the last committed one. These
+// two are enough to distinguish a commit that is still to be done, a commit that was done, an abort, and a database
+// that does not belong to this log. The cost is that a transactional id never expires once it has committed a prepared
+// transaction, because a service may start again after any time.
+//
+// # The id is random
+//
+// KIP-939 uses the producer id and epoch. Both repeat after a restore, so a database that is newer than the log could
+// commit a different transaction with the same id. oncelog uses 128 random bits.
+//
+// # Prepare is a record
+//
+// In KIP-939 the coordinator does not learn of the prepare step, so every transaction of a two-phase producer lacks a
+// timeout. A producer that dies before it prepares then blocks readers until it returns. oncelog logs the step, and
+// removes the timeout only then. The record shares the flush that the data needs anyway.
+//
+// # Every step is durable, also with os durability
+//
+// The records are flushed before the prepared state, and that state, a takeover and the decision are flushed before
+// they have any effect. If the transaction log ends with a prepared transaction after a power loss, nothing later can
+// have happened to that id, so startup leaves it alone. The alternative, to refuse two-phase commit in such stores,
+// would exclude stores that use os for other topics.
+//
+// # Startup never decides
+//
+// Damage can take records from a prepared transaction. Startup could abort it then, but the database may have
+// committed, and a backup may still have the records. Resolve therefore refuses to commit if records are missing, and
+// an operator decides.
+//
+// Deleting a topic, records or a group is not refused. A busy service nearly always has a prepared transaction, so a
+// refusal would make these operations fail at random. They are also the way to free a full disk.
+//
+// # A cluster needs feature level 2
+//
+// A node below that level would abort a prepared transaction for any new producer, and would drop the ids when it
+// rewrites the record. Two-phase producers are therefore refused until all nodes support the feature.
+
 // Prepare is the first phase of a two-phase commit, for producers that use version 2 of the transaction
 // protocol. It makes the ongoing transaction durable with log.DurabilityFsync, and returns a new id for it. If
 // no transaction is ongoing, it prepares an empty one. A repeated call returns the same id.

@@ -85,6 +85,19 @@ func (t *Transaction) outcomes() outcomes {
 //	committed  id 16 B
 //	aborted    id 16 B
 //	prepared   id 16 B | time int64 | timeout int32 | for each partition: topic uint32 | first int64 | last int64
+//
+// The flags 1, 2 and 4 select these parts, and readers ignore any bytes after them. The flags 8 and 16 mean that an
+// operator forced the last commit and the last abort.
+//
+// The ids are those of the last prepared transaction that was committed, of the last one that was aborted, and of the
+// one that waits for its outcome. A PreparedID is these bytes in hexadecimal. The time is when the transaction was
+// prepared. The timeout is the producer's own, which applies again from the decision on. The partitions are ordered by
+// topic and index. Each has the first four bytes of the topic id, and the transaction's first and last offset. A first
+// offset of −1 means no records, and a last offset of −1 means unknown.
+//
+// A prepared transaction has the state Ongoing and the timeout 2³¹ − 1, as in Kafka. A producer that takes it over gets
+// a new producer id in tag 1, and the epoch 0 in tag 3. The record uses Kafka's fields where they exist, because a new
+// state would make the log unreadable for Kafka.
 const (
 	flagCommitted = 1 << iota
 	flagAborted

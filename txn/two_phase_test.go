@@ -10,7 +10,7 @@ import (
 )
 
 // preparedHex is ongoingHex with the timeout that Kafka gives two-phase transactions, and with tag 10001 as
-// docs/internals/file-formats.md describes it.
+// two_phase_record.go describes it.
 var preparedHex = strings.Join([]string{
 	"00010000000000000fa00000", "7fffffff", "01020274030000000000000001000000018bcfe568000000018bcfe56800",
 	"03", "00080000000000000fa0", "02020002",

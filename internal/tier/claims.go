@@ -22,6 +22,13 @@ import (
 
 // Claim is an object that shows that a history uses the prefix. Its content is the list of its holds.
 // A history replaces its claim by putting a new one and then deleting the old one.
+//
+// The content is a line of JSON and a line with its CRC-32C as 8 hexadecimal digits. The JSON is an array of Hold,
+// which lists the segments of other histories that the store needs. Each entry has a history, and either all, or a
+// partition and the offsets from and to. After a clean stop of a single store, one more entry has stopped. While a
+// restore downloads, one more entry has the object of its point, and the time at which it was renewed.
+//
+// The lower half of a token is the CRC-32C of the bucket's address, or random if an earlier release chose it.
 type Claim struct {
 	Identity
 	// Token is new for each opening, leader and restore point, and is recorded in the state topic first. So a store

@@ -18,6 +18,14 @@ import (
 //	released/TOPIC/2147483647   when a user asked to delete the topic, in ms
 //	released/TOPIC/(2^30 + P)   the offset of Extent.Trimmed for partition P
 //	the Name of a segment       Details
+//
+// The topic has one partition. Extent.Released is the offset below which nodes may remove their segments, and
+// Extent.Trimmed is the offset below which a user asked to delete records. A log start that was only read at startup
+// retires no segment unless that record or retention accounts for it. Without the record of a topic's deletion, the
+// segments and the restore points of a topic that is gone are kept.
+//
+// The name of a segment has no suffix. A segment that awaits its deletion has retired_ms, and in retired_at the end of
+// the state topic at that time.
 const (
 	ownerKey       = "owner"
 	releasedPrefix = "released/"

@@ -33,4 +33,11 @@
 // that is too weak. Nothing protects against fsync=off or a failover to an asynchronous replica.
 package sqltx
 
-// docs/internals/decisions/two-phase-commit.md has the reasons for the design.
+// two_phase.go in package txn has the reasons for the design.
+//
+// An outbox has the higher throughput. A change waits for two flushes in a row, that of Prepare and that of the
+// database. An outbox waits only for the second, and its relay shares one flush among many events. Two-phase commit
+// therefore delivers an event sooner, but completes fewer changes per second. Once the writers saturate the processors,
+// most of the gain in latency is lost too. The program internal/test/databases/outbox compares the two.
+//
+// Writing the id to the database while Prepare flushes would need the id before it is durable.

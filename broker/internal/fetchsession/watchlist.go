@@ -19,6 +19,15 @@ import (
 //
 // The list is a cache, so it can be emptied whenever no Fetch uses it. One Fetch at a time uses it, from Cache.Begin
 // to End, and is charged for it meanwhile. Expire may be called concurrently.
+//
+// Without the list, a few hundred idle consumers would keep a core busy with checking, reading and watching their
+// partitions. A change of the ACLs, the user, the node's role or the term makes a Fetch check all partitions again.
+// During a wait, a Fetch counts the new batches of the one partition that has changed. The list belongs to the
+// connection and not to the fetch session, because many clients use no session, and the number of sessions is limited.
+//
+// Between two fetches, the list counts against the memory of waiting consumers. The broker empties it after two minutes
+// without a Fetch, and within half a second while more than half of that memory is in use. The next Fetch then checks
+// and reads all its partitions.
 type Watchlist struct {
 	// Of the Fetch that uses the list, and otherwise guarded by mu.
 	terms     Terms

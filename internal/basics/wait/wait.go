@@ -5,7 +5,32 @@
 // Until. A wake-up only means "check again": it carries no result and no duty, so a needless one does no
 // harm, and a goroutine that stops waiting has nothing to pass on.
 //
-// docs/internals/decisions/waits.md has the reasons for the design.
+// The cost is some needless wake-ups. Without a journal, the end of a flush wakes every waiter, although only one can
+// make the next flush. Handing that duty to a single waiter would save them, but every way of leaving the wait would
+// have to hand it on. With a journal, a waiter is woken only for its own offset, and the journal's goroutine makes the
+// flush that no caller has begun.
+//
+// The shared loops also make a writer's stack deeper. On x86-64 the loop therefore prefetches that stack after each
+// wake-up. The library's BenchmarkAppendWriters with 1,024 writers shows the effect.
+//
+// # A failed attempt must be ordered
+//
+// In Go's memory model, a failed TryLock and a send that finds its channel full order nothing. On arm64 either can
+// overtake the atomic store before it, and the wake-up is then lost. So a caller that leaves work to the holder of a
+// lock uses Handover, and a wake-up that may be dropped uses Notify or Offer. No test on x86-64 can show such a fault,
+// so a rule in internal/test/lint requires a reason for each other lock that is tried.
+//
+// # What waits differently
+//
+// The write path waits only in this way, with these exceptions:
+//
+//   - Whatever changes a state also signals it, except for a run of the journal. That run moves the frontiers of all
+//     its logs before it wakes any waiter.
+//   - The journal keeps its own hand-over between flushers and overlapping runs, which lets a single writer flush on
+//     its own goroutine.
+//   - A truncation that has begun cannot be postponed. It polls for a file descriptor for a while, and disables appends
+//     if it gets none or if the journal runs out of space.
+//   - The cleaner polls for the end of a backup before it replaces segments.
 package wait
 
 import (

@@ -12,7 +12,9 @@ const (
 )
 
 // Pace makes background I/O yield to appends. Their flush waits for everything that the disk has received before it.
-// While there are flushes, background work therefore takes small steps, and pauses after each.
+// While there are flushes, background work therefore takes small steps, and pauses for three times as long as each step
+// took. The cleaner, the freeing of segments and checkpoints share this pace. I/O priorities would need no pauses, but
+// many disks and schedulers ignore them. The benchmarks in internal/test/stalls measure the effect.
 //
 // A Pace is not safe for concurrent use.
 type Pace struct {

@@ -11,7 +11,6 @@ import (
 //
 // The package comment has the main tasks. Further goroutines verify the segments of the store, prepare and delete the
 // files of the Raft log, and prepare the directory before Raft starts. Each copy or call has up to three.
-// docs/internals/decisions/membership.md has the reasons for the design of copies.
 type tasks struct{ scheduler Scheduler }
 
 func (t tasks) now() time.Time {

@@ -5,6 +5,25 @@
 // the second has the last state that was acted on; if one rots later, the other is equal to it.
 //
 //	magic 8 | version 4 | length 4 | CRC-32C 4 of version, length and text | JSON | zeros up to 16 KiB
+//
+// The magic is "oncenode", the version is 1, and numbers are big-endian. The first valid copy is used. The JSON has
+// these fields:
+//
+//	JSON field               Meaning
+//	node                     The node number.
+//	founding                 The cluster id, as an array of 16 numbers.
+//	replica                  The Raft id of this directory.
+//	term, vote               Raft's term and vote.
+//	members                  A list of node, address, replica and voter, and the feature level. forming is set until
+//	                         an empty cluster first serves. index is the entry that set this membership, or 0 until
+//	                         the node is admitted.
+//	originIndex, originTerm  The entry after which the Raft log began.
+//	begun                    Whether the Raft log has a file yet.
+//	storeAhead               Optional. The store may have entries that the Raft log never had, as after a copy.
+//	storeTracked             Optional. With storeAhead: the partitions are as of one instant, or oncelog.replaced
+//	                         has what they lack.
+//	dismissed                Optional. Addresses from the node's own list at which there is no member.
+//	founds                   Optional. Whether the directory is still a plain store that is being converted.
 package nodefile
 
 import (

@@ -31,6 +31,10 @@ func (p position) before(other position) bool {
 // The content of that file is:
 //
 //	magic 8 | origin: replica 8, index 8, term 8 | sequence 8 | position 8 | CRC-32C 4
+//
+// Numbers are big-endian. The sequence is that of the newest file, and the position is the one after its last write. A
+// missing or damaged file proves nothing. After a power loss under continuous writes, the file can be as old as the
+// kernel's write-back interval.
 const (
 	endMagic = "raftend1"
 	endBytes = 52

@@ -8,6 +8,32 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/crc32c"
 )
 
+// This file has the format of the files oncelog.raft/<n>.raft, and end.go has that of oncelog.raft/end. Numbers are
+// big-endian, and blocks have 4,096 bytes.
+//
+// The files have 1 to 64 MiB, or the size of one larger write. They are reused, so their names do not reflect their
+// order. Up to two more have no header, and wait to be used. One of those may have its space allocated. Only their
+// owner can read them, because entries contain password hashes.
+//
+// The first block of a file has the header and the seal; see type header. Each write starts at a new block, and has
+// records that are each followed by their data; see type record.
+//
+//   - Only files with the replica and origin from oncelog.node are valid, in the order of their sequence numbers. A
+//     file replaces all entries after its previous entry.
+//   - A mark has no entry, and is written when entries pause and at a clean stop. The applied index says up to where
+//     oncelog.node includes membership changes.
+//   - The field behind is 0 unless writes overlap. The first record of a write proves all blocks before those that it
+//     counts.
+//   - A write is valid completely or not at all, and the log ends before the first incomplete write. That write is a
+//     torn tail unless a later write proves it. Valid writes after a torn tail are ignored, and the log continues in a
+//     new file.
+//   - An incomplete write is damage if it is proven or a later file needs its entries, and so is a newest file that is
+//     sealed or too short. Damage in older files that hold only applied entries shortens the log at its start.
+//
+// A membership change is Raft's ConfChange, with the new protocol.Members as JSON in its context. Raft's own entries
+// are empty. The data of any other entry is an entry of package quorum, followed by its CRC-32C, which the record
+// repeats.
+
 // SumBytes is the size of the checksum at the end of the data of a normal entry. The leader computes
 // it once, and a follower checks it once, when the entry arrives.
 const SumBytes = 4
@@ -53,7 +79,8 @@ func roundUp(n int64) int64 { return (n + blockBytes - 1) &^ (blockBytes - 1) }
 //	magic 8 | salt 4 | sequence 8 | size 8 | origin: replica 8, index 8, term 8 |
 //	previous entry: index 8, term 8 | commit 8 | applied 8 | CRC-32C 4
 //
-// The next sector has the seal once a later file exists: magic 8 | salt 4.
+// The magic is "onceraf1", and the CRC covers the bytes before it. Byte 512 has the seal once a later file exists,
+// unless the disk was full: the magic "raftseal" and the salt.
 type header struct {
 	salt     uint32 // of the checksums of records, so that those of an earlier use do not count
 	sequence uint64
@@ -93,8 +120,9 @@ func decodeHeader(b []byte) (header, bool) {
 //	CRC-32C 4 | flags 1 | type 1 | behind 2 | size 4 | checksum of the data 4 | index 8 | term 8 |
 //	commit 8 | applied 8
 //
-// The CRC covers the rest of the record. It continues from the salt in the first record of a write,
-// and from the CRC of the record before in the others, so that parts of two writes never join.
+// The flags are 1 for the first record of a write, 2 for its last record, and 4 for a mark. The type is Raft's entry
+// type, and size is that of the data. The CRC covers the rest of the record. It continues from the salt in the first
+// record of a write, and from the CRC of the record before in the others, so that parts of two writes never join.
 type record struct {
 	flags    uint8
 	kind     pb.EntryType

@@ -21,6 +21,11 @@ import (
 // Kafka and earlier releases take it for a partition that does not exist, and omit it when they write the file. So the
 // checksum is never outdated, which one in another file would be. The sum of the offsets shows by how much a damaged
 // offset is wrong, and the hashes show which one it is.
+//
+// Both sums are modulo 2⁶⁴, and have 16 hexadecimal digits. The hash of an entry is the xxHash64 of its line with the
+// line feed. The recovery points and the log starts have such an entry. oncelog accepts a file without it, and adds it
+// at its next start, or later if the disk is full. A file that Kafka has written gets the entry only when one of its
+// offsets changes. Kafka's log-start-offset-checkpoint must also have an offset above 0.
 const (
 	checksumPrefix = "oncelog.checksum."
 	sumDigits      = 16

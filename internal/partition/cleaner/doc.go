@@ -43,7 +43,16 @@
 // cleaner-offset-checkpoint rises after the round, because raising it early could remove a tombstone before the
 // value that it deletes.
 //
-// A replacement below 256 KiB may use the space that the cleaner otherwise leaves to appends.
+// The rename to .swap is the commit point, so after a crash each segment is either the old or the new version. A crash
+// can repeat about five seconds of finished cleaning. Old files are only unlinked, so readers and backups that have
+// them open continue. If the disk fills up, the cleaner removes its output and stops. A replacement below 256 KiB may
+// use the space that the cleaner otherwise leaves to appends.
+//
+// The swap uses Kafka's .cleaned and .swap names, so Kafka can complete or undo it. The names imply the replaced range
+// through the last batch, so each replacement keeps at least that batch's header.
+//
+// A swap costs six directory syncs where Kafka needs one. It also empties the journal first, so that no recovery
+// compares the journal with cleaned segments.
 //
 // # The key map
 //
@@ -52,5 +61,41 @@
 // surviving offsets, with which the second pass drops a batch without decompressing it. By default, the bitmap
 // ends a round after 67 million offsets.
 //
-// docs/internals/decisions/compaction.md has the reasons for the design.
+// Kafka stores MD5 digests, but two keys with the same MD5 can be crafted in seconds, and one would then delete the
+// other. The secret of SipHash is drawn for each round after the records were written. Only chance collisions remain:
+// with 10¹⁰ lookups in a full default map, their probability is about 2·10⁻²². Comparing whole keys would need
+// unbounded memory or random reads, and hash/maphash promises nothing against chosen keys.
+//
+// # Pace
+//
+// The cleaner yields to appends at the work.Pace. While they are being flushed, it works in small steps and pauses
+// between them. Larger writes delay appends, and smaller ones slow the cleaner down for little gain. The pace does not
+// rise with the backlog, because a cleaner that falls behind mostly reads more and does not write more.
+//
+// # Erasure
+//
+// Records that DeleteRecords leaves in the first segment must be erased too. An application that deletes what it has
+// processed does this all the time, so copying the rest of a 1 GiB segment for each deletion is too expensive.
+//
+// The first erasure in a segment therefore replaces it with parts that double in size. Each later erasure rewrites only
+// the part that contains the log start, so it copies about as much as was deleted since the split. The parts are
+// ordinary segments, and replace the old one through the swap of compaction, so Kafka can read them and can complete or
+// undo an interrupted split.
+//
+// The first deletion in a segment still copies all of it, and a 1 GiB segment becomes twelve until compaction joins
+// them again. Deleting a whole segment in small steps writes it about once for every two of its parts. Each rewrite
+// takes several syncs, which adds up over thousands of partitions.
+//
+// Rewrites are limited to 16 MiB/s on average, and wait for a running compaction of the partition. In a cluster,
+// ordinary retention also causes them on a follower whose segments end at other offsets than the leader's. If they need
+// more than that rate, erasure falls behind.
+//
+// Overwriting the deleted batches with empty ones would write only the deleted bytes, but it has three problems:
+//
+//   - A power loss can tear the write, and invalid bytes below the recovery point are damage for both Kafka and
+//     oncelog.
+//   - A backup shares sealed segments through hard links, and would lose the records too. A reader could send a
+//     half-written batch after it has verified the checksum.
+//   - A batch without records is only a header. Filling the space of a deleted batch needs padding or made-up records,
+//     and a batch that is deleted in part can grow when it is compressed again.
 package cleaner

@@ -62,9 +62,12 @@ type stored struct {
 	dropped int64
 }
 
-// The file has a version of one byte, dropped in eight bytes, the offset and the time of each mark in
-// eight bytes each, and the CRC-32 of all that. Numbers are big-endian. Version 1 lacks dropped. A release
-// that knows only that version replaces the file before it removes a tombstone, so dropped is never stale.
+// The file oncelog.cleaned has the version byte 2, dropped in eight bytes, up to 32 marks with an offset and a time of
+// eight bytes each, and the CRC-32 (IEEE) of all that. Numbers are big-endian. From the offset dropped on, this node
+// has removed no tombstone or marker. The file is not included in copies or backups.
+//
+// Version 1 lacks dropped, and the offset of oncelog.compacted is then used. A release that knows only that version
+// replaces the file before it removes a tombstone, so dropped is never stale.
 const (
 	progressVersion = 2
 	markBytes       = 16

@@ -10,9 +10,10 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/segment"
 )
 
-// This file keeps the cleaner from beginning a copy that cannot fit. The size of the old segments is usually
-// answer enough. If the disk has less than that, the cleaner reads them once without writing, because the
-// result may be much smaller, and is often what frees the disk.
+// This file keeps the cleaner from beginning a copy that cannot fit. The size of the old segments is usually answer
+// enough. If the disk has less than that, the cleaner reads them once without writing, because the result may be much
+// smaller, and is often what frees the disk. Waiting until the disk has space for the old size would block that very
+// compaction.
 //
 // Compaction also merges fewer segments if only those fit, and measures again after growing pauses, because
 // newer keys can make the result smaller.

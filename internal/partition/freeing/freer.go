@@ -4,8 +4,29 @@
 // is kept open while it is removed, and only loses its name. One goroutine then shortens it in small steps at the
 // work.Pace, without any lock of a log. If the process ends, the file system frees the rest.
 //
-// A file is shortened only once its removal is durable, and only while vfs.CheckOrphan shows that no backup or reader
-// has it. Any other file is only closed. docs/internals/decisions/pace.md has the reasons.
+// Releasing the log's lock first would not be enough, because the flushes wait for the disk too. The rule lies in the
+// file system that the logs and the catalog use, so it covers every way in which a segment of more than 2 MiB is
+// removed. Keeping the file under another name would need no descriptor, but its records would stay in the directory,
+// also after a crash.
+//
+// A file is shortened only if its removal is durable, if it has no other link, and if the kernel grants a write lease,
+// which shows that no process has it open or mapped; see vfs.CheckOrphan. Counting the store's own readers would miss a
+// backup or oncelog dump. Linux gives that proof on ext4, XFS, btrfs and F2FS. Elsewhere, and behind a program's
+// wrapper of the files, the goroutine frees each file in one piece.
+//
+// The pace changes in these situations:
+//
+//   - If it would need more than 10 seconds, the pauses shrink as far as necessary.
+//   - If those 10 seconds are over, if the files hold more than the disk has left, or if they take half of their
+//     descriptors, steps have 64 MiB and no pauses.
+//   - If an operation finds no space or no descriptor, or the store is closed, all files are freed at once.
+//   - If the disk is full or remote, the log is recovering, or the files take all their descriptors, the removal itself
+//     frees the file.
+//   - With Options.Manual, the caller frees the file in one piece, after it has released the log.
+//
+// The cost is that space returns up to 10 seconds later, and that the files take up to 1,024 descriptors, or a
+// sixteenth of the process's limit. A truncation still frees the end of the segment that it cuts in one piece, because
+// that file keeps its name.
 package freeing
 
 import (

@@ -1,6 +1,9 @@
 package layout
 
-// The names at the root. docs/internals/file-formats.md describes the formats.
+// The names at the root. docs/reference/file-formats.md says where each format is described.
+//
+// A file whose name begins with KeysPrefix has the JSON Web Key Set of an identity provider, unchanged. The rest of its
+// name is the listener's position among those that accept tokens, and a hash of the URL.
 const (
 	Lock           = ".lock"
 	CleanShutdown  = ".kafka_cleanshutdown"

@@ -25,7 +25,8 @@ import (
 //	1
 //	orders 0 yb2Xk0nRQ1eWmP3sT7uVgA 4 1500 3 0
 //
-// A line has topic, partition, topic id, and Epoch, Start, After and Need of its Entry.
+// The hash has 16 hexadecimal digits. A line has topic, partition, topic id, and Epoch, Start, After and Need of its
+// Entry. Need is 0 for no, 1 after a loss, and 2 in a backup.
 const File = layout.Epochs
 
 const (

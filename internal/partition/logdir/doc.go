@@ -7,7 +7,9 @@
 //	oncelog.points   the log start, the recovery point and the high watermark
 //	oncelog.spare    space for a full disk, only on a file system that copies on write
 //
-// Kafka and earlier releases ignore these files.
+// Kafka and earlier releases ignore these files. The writer locks oncelog.lock as a store locks .lock, and PointsFile
+// has the format of the points. The content of oncelog.spare is meaningless. It reserves space for recovery and
+// deletion on btrfs, and a store removes it.
 //
 // # A log and a store exclude each other
 //

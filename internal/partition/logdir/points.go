@@ -35,9 +35,18 @@ func (p Points) HasOnlyStart() bool { return p.Closed && p.RecoveryPoint == 0 }
 //
 //	oncelog points 1 start=7 recovery=10 watermark=10 replicated=false closed=true crc32c=be400511
 //
-// Write overwrites and syncs one block after the other. A crash can therefore tear only one of them, and damage
-// to one of them loses nothing. Replacing the file would be simpler, but it needs free space, and a new log
-// start must be recorded before segments can be removed from a full disk.
+// A block has 4,096 bytes. It is filled up with spaces and ends with a line feed. The first valid block is used. The
+// fields are the version and those of Points. The checksum covers the text before the space that precedes crc32c.
+// Without the file, the log starts at its first segment and is checked from there. If neither block is valid, the log
+// does not open until the file is restored or removed.
+//
+// A store that finds the file takes over its points. It then sets the recovery point in the file to 0, and removes the
+// file once its own checkpoint files have the log start. In the other direction, a log on its own reads the checkpoint
+// files of the data directory around it.
+//
+// Write overwrites and syncs one block after the other. A crash can therefore tear only one of them, and damage to one
+// of them loses nothing. Replacing the file would be simpler, but it needs free space, and a new log start must be
+// recorded before segments can be removed from a full disk.
 type PointsFile struct {
 	fs   vfs.FS
 	path string

@@ -10,8 +10,8 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
-// rewrittenFormat is the content of segment.RewrittenName: a version, and the offset twice, which
-// shows damage.
+// rewrittenFormat is the content of segment.RewrittenName: a version, and the offset twice, which shows damage. Journal
+// data for segments below that offset is ignored. If the file is damaged, the recovery point is used instead.
 const rewrittenFormat = "0\n%d %d\n"
 
 // ErrRewrittenDamaged reports that the file with the offset of ReadRewritten is damaged.

@@ -85,5 +85,6 @@
 // A producer needs 80 bytes in a dense array of blocks, 104 more bytes from its second
 // batch on, and about 11 bytes in the index.
 //
-// docs/internals/decisions/indexes-and-producer-state.md has the reasons for the design.
+// A partition may know a million producers, and a Go map of structs with slices would make the garbage collector visit
+// each of them. The cost of the blocks and their index is more code than one map.
 package producerstate

@@ -21,6 +21,8 @@ import (
 // A record says that a producer has been in exactly this state for at least this long. That stays true however old
 // the file is, because each write changes the state. Only a log that loses batches can reach a state twice, so all
 // batches of the records lie below end, and the file is invalid for a log that is shorter.
+//
+// The file is oncelog.idle. Some checkpoints and a clean stop write it, and a log that ends before end removes it.
 const (
 	idleVersion    = 1
 	idleHeaderSize = 9

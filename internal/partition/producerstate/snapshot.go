@@ -25,6 +25,9 @@ import (
 //	|             |       | sequence | offset | delta   | stamp  | nator   | open     |
 //	|             |       |          |        |         |        | epoch   | txn      |
 //	+-------------+-------+----------+--------+---------+--------+---------+----------+
+//
+// It holds the state of all producers after the batches below that offset. After a clean stop, every partition that
+// ever had a record has a snapshot at its log end, because Kafka would otherwise start with empty state.
 const (
 	snapshotVersion    = 1
 	snapshotHeaderSize = 10

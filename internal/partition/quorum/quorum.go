@@ -2,7 +2,8 @@
 // that commits its entries, the entries as bytes, and its role as a log sees it. It knows nothing of
 // how a quorum agrees.
 //
-// An entry is a version byte, a kind, and a body. Numbers are little-endian.
+// An entry is the version byte 1, a kind byte, and a body. The kinds below have the numbers 1, 2 and 3. Numbers are
+// little-endian.
 //
 //	run      frames: topic id 16 B, partition u32, length u32, whole batches as they are stored
 //	change   a change of the manifest, as JSON; see datadir.Change

@@ -10,6 +10,20 @@ import (
 // An unsealed segment keeps in memory the index entries that its files lack, and the newest ones for readers at the
 // end of the log. It drops the others, and gets them back before it replaces or removes a file. Only one call at a
 // time may drop, restore or flush entries. Appends and reads continue meanwhile.
+//
+// The indexes of an active segment grow to 0.5% of its size, which is too much to keep for many partitions. More
+// entries than the maximums below make the files due within about a minute. Type filed loads the older entries for a
+// reader. Loaded files and sealed segments are closed after one to two minutes without a reader. The alternatives are
+// worse:
+//
+//   - Mapping the files for writing, as Kafka does, needs two mappings for each partition at all times. A write to a
+//     mapping also cannot report a full disk.
+//   - Reading single entries from the file needs more descriptors, and several system calls for each lookup.
+//
+// After a clean stop, the segment adds to the files that it has found. After a crash, they may have entries of lost
+// batches, so the segment replaces them once.
+//
+// A full disk can make a segment remove its index files. Their entries then stay in memory until there is space again.
 
 // An index that has more than its maximum in memory drops all but the kept entries. The maximums take 28 KiB together,
 // since the time index has about as many entries as the offset index at most. The kept entries of the offset index

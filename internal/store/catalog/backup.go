@@ -54,6 +54,23 @@ type SnapshotPartition struct {
 // Snapshot copies the store, while it is in use, into a new directory. The copy has all
 // partitions as readers saw them at one instant, and is closed cleanly. See
 // oncelog.Store.Snapshot.
+//
+// A backup of a running store must be a prefix of all appends across partitions, including os partitions, which have no
+// journal. Snapshot briefly holds the frontier locks of all logs and reads their high watermarks. It then copies each
+// partition up to its mark while appends continue. This is a prefix, because anything that was visible before a later
+// append had already moved its high watermark.
+//
+// Only segments that end below both the recovery point and the high watermark are shared with the backup. Recovery and
+// truncation never write there, and indexes are replaced instead of overwritten. Package freeing never shortens a
+// removed segment that has another link.
+//
+// The cost is that appends that are not visible yet are missing from the backup, and that space freed during the backup
+// is returned only at its end. The alternatives are worse:
+//
+//   - Pausing the flusher does not cover os partitions, and waits for a flush that a failing disk may never finish.
+//   - Freezing all logs waits for appends that are writing to files.
+//   - Copying the journal and oncelog.tail would require three kinds of files from the same moment, while they are
+//     being overwritten.
 func (c *Catalog) Snapshot(ctx context.Context, dir string) ([]SnapshotPartition, error) {
 	b := &backup{c: c, fs: c.o.Log.FS} // not c.fs: the reserve is only for operations that free space
 	done, err := runningBackups.begin(ctx, dir)

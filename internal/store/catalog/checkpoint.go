@@ -68,6 +68,20 @@ const (
 //
 // The share of the logs that is left never exceeds the share of the journal's half that is left. So if checkpoints at
 // full speed keep up with the appends, paced ones do too, even if the rate of appends jumps.
+//
+// A checkpoint that syncs 16 partitions at a time slows down every flush until it ends. Syncing fewer at a time lowers
+// the capacity, because the journal fills before its other half is free. So a checkpoint keeps a schedule. It must have
+// begun all its syncs when the journal's current half is 60% full, or after one second, and it must progress evenly
+// until then. While it is ahead, it syncs one partition at a time at the pace. When it falls behind, it syncs as many
+// at a time as it needs, up to Options.RecoveryParallelism.
+//
+// Near full load, syncs that are spread out cost more capacity than syncs that run together. A checkpoint therefore
+// also hurries as far as the appends are ahead of a rate that fills the half within that second, which is 32 MiB/s by
+// default. A lower limit than 60% would save the capacity too, but would lose most of the gain in latency.
+//
+// A checkpoint runs at full speed if no appends are flushed, if the disk is full, or if an append, Close or a change of
+// durability waits for it. Erasure and compaction also empty the journal at full speed, because pauses would use up the
+// time within which a removed record must be erased.
 func (c *Catalog) checkpointEach(ctx context.Context, n int, do func(i int) error) error {
 	if c.o.Manual || n <= c.o.Parallelism {
 		return inParallel(n, c.o.Parallelism, do)

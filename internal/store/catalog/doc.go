@@ -100,5 +100,6 @@
 // workers of package log do the other background work. Close waits for all of them until its context ends. Temporary
 // goroutines recover, checkpoint, shorten, erase, compact and close partitions in parallel.
 //
-// The reasons for the design are in fast-startup.md, backups.md and erasure.md in docs/internals/decisions.
+// doc_recovery.go explains why a crash, an I/O error or a full disk leaves a directory that keeps the guarantees. The
+// reasons for the design of backups are in backup.go, and those for the pace of checkpoints in checkpoint.go.
 package catalog

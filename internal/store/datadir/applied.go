@@ -21,6 +21,17 @@ import (
 //	oncelog applied 1 <cluster, hex> <index> <complete|incomplete>
 //	<topic> <partition> <recovery point> <log start> <sound|corrupt|behind>
 //	<xxHash64 of the lines before, hex>
+//
+// The word incomplete means that the node needs a copy before it applies entries. A corrupt partition has damaged old
+// data, but still receives new entries. A partition that is behind lacks entries and is not opened. A copy also gives
+// that mark to the group of empty partitions that it is filling, so that they are copied again after a crash.
+//
+// A point that is too high would keep uncommitted batches, so the points must also match the index of the last applied
+// entry. Kafka's checkpoint files have no place for that index, and they are accepted without their checksum entry.
+// With one file, one write records both that the index has advanced and that a partition skipped entries.
+//
+// The costs are that Kafka's tools find no recovery points until the node is detached, and that losing this file means
+// copying all partitions.
 type applied struct {
 	cluster [16]byte
 	index   uint64 // the points cover all entries up to this one, except in partitions that are behind

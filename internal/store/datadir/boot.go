@@ -13,6 +13,9 @@ import (
 // BootFile exists if the store or one of its topics is at DurabilityOS, and has the boot of the
 // machine and the level of the store at the last opening. After a crash without a mapped file, it
 // shows whether the power failed or only the process, and which level the appends had.
+//
+// The file is one line with the machine's boot id as 32 hexadecimal digits, followed by " fsync" if that is the store's
+// mode.
 const BootFile = layout.Boot
 
 // bootFsync ends BootFile if the store is at DurabilityFsync.

@@ -13,8 +13,9 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
-// CleanerMarkFile exists before oncelog's cleaner writes Kafka's checkpoint. It is empty until the
-// cleaner that runs in the background has met a compacted topic in the directory.
+// CleanerMarkFile exists before oncelog's cleaner writes Kafka's checkpoint. It shows that oncelog, and not only Kafka,
+// has written that file. It is empty until the cleaner that runs in the background has met a compacted topic in the
+// directory, and then has the line "begun". A restore writes that line too.
 const CleanerMarkFile = layout.CleanerMark
 
 // cleanerMark reports what is known of CleanerMarkFile.

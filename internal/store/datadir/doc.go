@@ -9,4 +9,24 @@
 //
 // Reading changes nothing and takes no lock. The package also has the formats of these files, so
 // it writes them for its callers: Checkpoints, Manifest.Encode. It knows no open log.
+//
+// # Formats
+//
+// manifest_format.go describes the manifest. Every other file is described where its name is declared:
+//
+//	.lock               lock.go
+//	oncelog.applied     applied.go
+//	oncelog.boot        boot.go
+//	oncelog.cleaner     cleaned.go
+//	oncelog.clock       clock.go
+//	oncelog.point       receipt.go
+//	oncelog.refused     refused.go
+//	oncelog.replaced/   transit.go
+//	oncelog.revision    revision.go
+//	oncelog.torn        torn.go
+//
+// A cluster node has the same partition directories as a plain store, but Kafka must not be started on it. It has no
+// journal, oncelog.tail or oncelog.epochs, and oncelog.applied replaces Kafka's three offset checkpoint files. It opens
+// only the partitions in its manifest. A directory that is in the way of a new partition gets a name that ends in
+// -stray.
 package datadir

@@ -13,6 +13,10 @@ import (
 )
 
 // Lock is the lock on a data directory.
+//
+// The file .lock carries an open-file-description write lock (F_OFD_SETLK) on the whole file. It contains the holder's
+// process id, followed by spaces up to 10 characters, and a newline. It is empty when the lock is free or held by
+// Kafka.
 type Lock struct {
 	fs     vfs.FS
 	path   string

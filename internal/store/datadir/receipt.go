@@ -13,6 +13,9 @@ import (
 )
 
 // ReceiptFile names the newest restore point of which the directory has lost nothing. Only release 0.6.0 writes it.
+//
+// The file is text. The first line has the store's id and the id of its newest restore point, separated by a space.
+// Each further line names the object of an earlier point that does not expire.
 const ReceiptFile = layout.Receipt
 
 // Receipt is the content of ReceiptFile.

@@ -20,6 +20,20 @@ import (
 //	oncelog refused 1
 //	<topic> <partition> <topic id, hex> <recovery point> <end> [<flag> ...]
 //	<xxHash64 of the lines before, hex>
+//
+// The file exists only while there are such partitions. The topic id has 32 hexadecimal digits, and the hash has 16.
+// The end is an offset that the log has reached, or 0. These are the flags:
+//
+//	Flag         Meaning
+//	clean        The log was closed cleanly.
+//	journaled    Nothing after both offsets was acknowledged.
+//	run-dropped  The journal's last run was incomplete.
+//	no-points    The recovery points were lost.
+//	kafka        Kafka may have been the last writer.
+//	compacted    The topic was or had been compacted.
+//
+// A line applies only while the partition has that topic id and that recovery point. Kafka ignores the file, so repair
+// a directory before you give it to Kafka.
 const RefusedFile = layout.Refused
 
 const refusedHead = "oncelog refused 1"

@@ -23,6 +23,10 @@ import (
 // A manifest without the property is either from before the first such change, or an earlier release has rebuilt it
 // since. RevisionFile therefore also has some facts about the manifest that only a rebuild changes.
 //
+// The file has two lines: the xxHash64 of the second line as 16 hexadecimal digits, and a JSON object. Its field
+// revision is the highest value that RevisionProperty has had. The fields cluster_id, first_producer_id and foreign
+// describe the manifest at that time, and the last one has that mark for each topic's name and id.
+//
 // A cluster node needs neither, because its manifest has the index of a Raft entry.
 const (
 	// RevisionFile has the highest revision that the manifest has had.

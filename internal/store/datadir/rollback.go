@@ -22,7 +22,8 @@ func strayName(tp topic.Partition, unique string) string {
 	return tp.Topic[:min(len(tp.Topic), nameMax-len(suffix))] + suffix
 }
 
-// ReplacedName returns the name of a partition's directory while only the rollback point needs it.
+// ReplacedName returns the name of a partition's directory while only the rollback point needs it. That name is
+// <topic>-<partition>.replaced<topic id, hex>-stray.
 func ReplacedName(m StoredPartition) string {
 	return strayName(m.Partition, fmt.Sprintf("replaced%x", m.Key().Topic))
 }

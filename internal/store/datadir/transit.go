@@ -36,6 +36,8 @@ const (
 //	oncelog goal 1 <index> <changes>
 //	<topic> <partition> <log end>
 //	<xxHash64 of the lines before, hex>
+//
+// The index is the source's last entry, and changes is the entry of its last change of topics. The hash has 16 digits.
 type Goal struct {
 	Index   uint64 // a member that has applied this entry has reached the goal
 	Changes uint64 // the index of the last change in the manifest

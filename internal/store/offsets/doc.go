@@ -4,11 +4,14 @@
 //
 // # Following the log
 //
-// The table of a partition is read from its log in the order of offsets, from the log start to
-// the high watermark. Every method first reads what was appended since the last call. There is
-// no other way to change the table, so that it is the same before and after a restart. It is
-// read from the start again if another log has taken the place of the one that was read, or the
-// log start has moved.
+// The table of a partition is read from its log in the order of offsets, from the log start to the high watermark.
+// Every method first reads what was appended since the last call. There is no other way to change the table, so that it
+// is the same before and after a restart. It is read from the start again if another log has taken the place of the one
+// that was read, or the log start has moved.
+//
+// Only the log has the order of commits and markers, whether the coordinator, an operator or recovery wrote them. There
+// is also no second copy of the state that could differ after a restart. The cost is that each commit is read back once
+// from memory, and that the first request after startup reads a whole partition.
 //
 // # Rules
 //

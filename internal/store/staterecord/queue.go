@@ -13,6 +13,10 @@ import (
 //	header   open:8  length:uvarint  dead-letter topic  mark...
 //	mark     offsets since the last mark:uvarint  further offsets:uvarint  flags:8  delay:uvarint
 //	flags    bit 0: running  bit 1: alone  bits 2 and 3: crashes
+//
+// The field open is 1 while a queue uses the partition. A mark begins with the distance of its first offset from the
+// offset after the previous mark, or from 0. Its delay is in ms from the timestamp of the record. A mark lasts until
+// another mark, a snapshot or a higher range replaces it.
 type Queue struct {
 	// Open is set from the first use by a queue to its clean stop. A record without it ends all running marks.
 	Open bool

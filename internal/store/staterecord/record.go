@@ -7,8 +7,13 @@
 //	update     version:16  snapshot epoch:32  leader epoch:32  start:64  ranges  tags
 //	range      first:64  last:64  state:8  delivery count:16  tags
 //
-// Values are flexible, and tag 0 is the number of completed records. Keys and values are exactly
-// Kafka's. What oncelog adds is in the headers of a record, which Kafka ignores; see Notes.
+// Numbers are big-endian and signed, and the group has an int16 length. The version is 0. Values have compact lengths
+// and tags, and tag 0 is the int32 number of finished records from the start offset on. An update has only the ranges
+// that have changed. The states are 0 for available, 2 for acknowledged, 3 for waiting for a dead letter, and 4 for
+// archived. Where ranges overlap, the higher count wins, and then the higher state.
+//
+// Every value applies, even if its batch belongs to an aborted transaction. Keys and values are exactly Kafka's. What
+// oncelog adds is in the headers of a record, which Kafka ignores; see Notes.
 package staterecord
 
 import (

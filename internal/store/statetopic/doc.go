@@ -16,5 +16,17 @@
 // decides on records that are not flushed yet, so it changes its table when it appends. The
 // committed offsets are those below the high watermark, so their table follows the log.
 //
-// docs/internals/decisions/internal-topics.md has the reasons for the design.
+// # Pruning instead of compaction
+//
+// Kafka compacts these topics. oncelog prunes them instead, and flushes the records that it has appended again before
+// it moves the log start. A crash in between only leaves a harmless duplicate. There are three reasons:
+//
+//   - Every startup and failover reads these topics completely, so their length must be tightly bounded. The cleaner
+//     leaves the active segment alone, and keeps tombstones and markers for a day.
+//   - They must stay short while the cleaner is disabled, busy, or stopped by a full disk.
+//   - A pruned log has no gaps, so a missing batch is always detected as damage. The outcome of a transaction depends
+//     on that.
+//
+// Pruning is delayed by a decision that is still being completed, and by pending offsets, because a copied offset would
+// be the later record and would undo the commit. Partitions with records that name no group are not pruned.
 package statetopic

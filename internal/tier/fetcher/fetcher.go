@@ -8,7 +8,15 @@
 // call after that starts it again. A reader that continues through a segment causes read-ahead,
 // which grows as long as the reader has to wait. A reader that may be slow uses a Hold.
 //
-// Up to 32 temporary goroutines download at a time. docs/internals/decisions/tiering.md has the reasons for the cache.
+// Up to 32 temporary goroutines download at a time.
+//
+// History is mostly read once and in order. A cache on the disk would add writes beside the appends, would fail on a
+// full disk, and could not serve a read-only store. The cost is that repeated reads of more history than the cache
+// holds go to the bucket again.
+//
+// A queue works through a block slowly, so each share partition holds its block in the cache. The cost is that
+// partitions beyond half of the cache wait for a whole block of another one. A retry of a job in an earlier block may
+// download that block again.
 package fetcher
 
 import (

@@ -20,6 +20,9 @@ import (
 //	magic "OLTI" | version u32 | base i64 | blocks u32 | aborted u32
 //	for each block:               size u32 | CRC-32C u32 | next i64 | greatest timestamp i64
 //	for each aborted transaction: an entry of Kafka's .txnindex
+//
+// The version is 1. A block has whole batches, and at most 1 MiB unless a batch is larger. The field next is the offset
+// after the block, and the greatest timestamp is -1 if it has none.
 type Index struct {
 	Info    Info
 	Blocks  []Block    // in order, without gaps

@@ -12,7 +12,7 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/wal"
 )
 
-// validText is a point as docs/internals/file-formats.md describes it.
+// validText is a point as the package comment describes it.
 const validText = `{"version":1,"name":"p","began":5,
 "manifest":"{\n  \"version\": 1,\n  \"topics\": [{\"name\": \"a\", \"partitions\": 1}],\n  \"checksum\": \"CHECKSUM\"\n}\n",
 "packs":{"5-000000-0000000a":200},

@@ -40,5 +40,5 @@
 //   - No write of a holder is running when CloseLocked returns.
 //   - Entering, waiting and leaving allocate nothing in steady state.
 //
-// docs/internals/decisions/waits.md explains how the callers sleep.
+// Package wait explains how the callers sleep.
 package appendlock

@@ -25,8 +25,8 @@
 //
 // # The file of Slots
 //
-// The file has a header and slots of equal size. A slot has two copies of its header, a published
-// word, the batches, and a descriptor for each batch. docs/internals/file-formats.md describes the bytes.
+// The file, oncelog.tail, has a header and slots of equal size. Each slot holds one contiguous piece of one segment.
+// The size of the slots can change at each startup.
 //
 // Put copies a batch, then writes its descriptor, then stores the published
 // word. That word has both the count and the bytes of the batches, so that
@@ -42,5 +42,51 @@
 // still stand where the segment has them. Only a truncation makes them wrong, and
 // before it is answered Slots.Sync makes the headers durable.
 //
+// On a full disk, startup briefly renames the file to oncelog.tail.recovered once the segments have all its data. A
+// leftover file with that name is removed.
+//
 // docs/internals/decisions/write-buffer.md has the reasons for the design.
+//
+// # Format
+//
+// Numbers are little-endian, and xxHash64 uses seed 0. The header takes the first 4,096 bytes of the file, and the
+// slots follow. The codecs are in header.go and descriptor.go.
+//
+//	Byte  Size  File header field
+//	   0    16  "oncelog tail" and four zero bytes
+//	  16     4  Version, 1. Newer versions are refused.
+//	  20     4  Number of slots
+//	  24     8  Slot size, a multiple of 4,096
+//	  32     8  First 8 bytes of the store id
+//	  40    16  Boot id of the machine when the file was last mapped
+//	  56     8  xxHash64 of the preceding 56 bytes
+//
+// A slot has two copies of its header, at bytes 0 and 2,048. Use the valid copy with the higher sequence number. At
+// byte 1,024 is the 64-bit published word, with the number of batches in its upper half and their total size in its
+// lower half. The batches start at byte 4,096, exactly as they are stored in the segment.
+//
+//	Byte  Size  Slot header field
+//	   0     8  xxHash64 of bytes 8 to 79
+//	   8     8  Sequence number of this header
+//	  16     8  Generation, a random number for each use of the slot, or 0 if it is free
+//	  24     4  State, 1 for free and 2 for used
+//	  28     4  Partition
+//	  32    16  Topic id, as in the frames of the journal
+//	  48     8  Base offset of the segment
+//	  56     8  Position of the first batch in the segment
+//	  64     8  Base offset of the first batch
+//	  72     4  Number of the slot, followed by 4 zero bytes
+//
+// Each batch has a 16-byte descriptor. Descriptors grow downward from the end of the slot, so batch 0 has the last 16
+// bytes. A descriptor has four 32-bit fields: a check value, and the batch's CRC, size and leader epoch. The check
+// value is computed with unsigned 64-bit numbers, where mix(a, b) is the XOR of the two halves of the 128-bit product:
+//
+//	h = mix(generation ^ 0x243f6a8885a308d3, position in the segment ^ 0x13198a2e03707345)
+//	h = mix(h ^ base offset of the batch, number of the batch ^ 0xa4093822299f31d1)
+//	h = mix(h ^ (CRC | size << 32), leader epoch as uint32 ^ 0x082efa98ec4e6c89)
+//	check = lower 32 bits of (h ^ h >> 32)
+//
+// The batches of a slot are numbered from 0. If the file's boot id is the machine's current one, the published word
+// says how many batches are valid. Otherwise a batch is valid only if its CRC and descriptor are right, its offset
+// follows the previous batch, and all earlier batches of the slot are valid.
 package buffer

@@ -26,7 +26,7 @@ const (
 	fileBytesMax = 64 << 30
 )
 
-// The header of the file, written before anything is put into it. docs/internals/file-formats.md has its fields.
+// The header of the file, written before anything is put into it. The package comment has its fields.
 const (
 	fileMagic      = "oncelog tail\x00\x00\x00\x00"
 	posVersion     = 16

@@ -19,10 +19,9 @@
 //
 // # Layout
 //
-// The file oncelog.journal keeps its length: it is written once with zeros, so
-// that a run overwrites written extents and its flush changes no metadata.
-// It has two copies of its header, which are written and synced one after the other, so that one is
-// always whole. Two halves with runs follow. docs/internals/file-formats.md describes the bytes.
+// The file oncelog.journal keeps its length: it is written once with zeros, so that a run overwrites written extents
+// and its flush changes no metadata. It has two copies of its header, which are written and synced one after the other,
+// so that one is always whole. Two halves with runs follow.
 //
 // A run counts if session, sequence, chain and position are the expected ones, which those of
 // an earlier session or an earlier pass over a half never are. Runs fill one half, then the
@@ -36,6 +35,66 @@
 //
 // In a cluster there is no file: Options.Commit hands each run to the quorum, and full runs overlap.
 //
+// # Format
+//
+// Numbers are little-endian, blocks have 4,096 bytes, and xxHash64 uses seed 0. Blocks 0 and 1 are the two copies of
+// the header, and the two halves follow at once. Use the valid copy with the higher write number. The codecs are in
+// header.go, run.go and frame.go.
+//
+//	 Byte  Size  Header field
+//	    0    16  "oncelog journal" and a zero byte
+//	   16     4  Version, 1. Newer versions are refused.
+//	   20     4  The half that has the oldest run, 0 or 1
+//	   24     8  Write number of this header
+//	   32     8  Session, a random number that changes each time the journal starts
+//	   40     8  Size of one half
+//	   48     8  Sequence number of the oldest run
+//	   56     8  Chain value that the oldest run must have
+//	   64     8  Number of runs, in a rescue file only
+//	   72    16  Store id, as in the field "memory" of the manifest
+//	4,088     8  xxHash64 of the preceding 4,088 bytes
+//
+// A run is what one flush writes. It starts at a block boundary and never spans both halves. It consists of a 64-byte
+// run header, a 72-byte header for each frame, the data of the frames in the same order, and an xxHash64 of all of
+// these. Zeros pad it to the next block.
+//
+//	Byte  Size  Run header field
+//	   0     8  "oncerun1"
+//	   8     8  Session
+//	  16     8  Sequence number, one more than that of the previous run
+//	  24     8  Chain value, which is the final checksum of the previous run
+//	  32     8  Size of the run, including its checksum but not its padding
+//	  40     8  Position of the run in the file
+//	  48     4  Number of frames, which may be 0
+//	  52     4  Number of earlier runs that were still in flight. It is 0 unless runs overlap.
+//	  56     8  xxHash64 of the preceding 56 bytes
+//
+//	Byte  Size  Frame header field
+//	   0    16  Topic id. A topic without one has 8 zero bytes and the big-endian xxHash64 of its name.
+//	  16     4  Partition
+//	  20     1  Kind, followed by 3 zero bytes
+//	  24     8  Base offset of the segment
+//	  32     8  Position in the segment
+//	  40     8  Length in the segment
+//	  48     8  First offset
+//	  56     8  Offset after the last record
+//	  64     4  The batch's CRC for kind 2, followed by 4 zero bytes
+//
+//	Kind  Meaning
+//	   1  The run contains the whole batches that belong at this position and length. Only this kind has data.
+//	   2  One batch was already synced at this position of the segment.
+//	   3  The partition was truncated at this offset and position, which voids earlier frames from there on.
+//	   4  Frames of this partition were lost. This kind occurs only in a rescue file.
+//
+// To read the journal, begin at the start of the half that the header names. Accept each run whose checksums are right
+// and whose session, sequence number, chain value and position are the expected ones. If the next run is not in this
+// half, look for it at the start of the other half. An invalid run means that the journal is damaged if a later run of
+// the same session was written when it was no longer in flight.
+//
+// The file oncelog.rescue has the same layout, with the magic "oncelog rescue" and two zero bytes. All its runs are in
+// one region, whose size is in the field for the size of a half. From byte 88, its header lists the partitions that
+// have frames, as rescue_owners.go describes.
+//
 // # Flushing
 //
 // See Journal. Lock order: flushMu, then queue.mu or chain.mu, which are leaves. Members are called
@@ -44,5 +103,6 @@
 // The journal has one goroutine, which flushes when no caller does. Temporary ones write large portions and
 // runs in flight, and initialize a new file.
 //
-// The reasons for the design are in journal.md and write-once.md in docs/internals/decisions.
+// docs/internals/crash-recovery.md has the rules of recovery. The reasons for the design are in journal.md and
+// write-once.md in docs/internals/decisions.
 package journal

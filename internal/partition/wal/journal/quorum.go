@@ -35,8 +35,8 @@ func (r Run) Read(i int, b []byte) error {
 func (j *Journal) HasFile() bool { return j.o.Commit == nil }
 
 // A commit passes the leader's link, the followers' disks and the way back. With one bulk run at a time, each of them
-// would idle while the others work. Full runs therefore overlap however fast small commits are, and on any number
-// of cores. docs/internals/decisions/raft-log.md has the reasons for the sizes.
+// would idle while the others work. Full runs therefore overlap however fast small commits are, and on any number of
+// cores. The comment of package raftlog has the reasons for the sizes.
 const (
 	// commitFullBytes is the size from which a run may start beside others.
 	commitFullBytes = 512 << 10
