@@ -20,6 +20,7 @@ import (
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/cluster"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 )
 
 // bed is a cluster of brokers with the numbers 1 and up, in memory and on loopback. Node N is in
@@ -155,9 +156,7 @@ func (k *bed) start(id int32) {
 
 // kill stops a node without waiting for anything.
 func (k *bed) kill(id int32) {
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
-	_ = k.running[id].Close(ctx) // it leaves the directory as after a crash
+	_ = k.running[id].Close(wait.Spent()) // it leaves the directory as after a crash
 	<-k.running[id].Node().Done()
 	delete(k.running, id)
 }

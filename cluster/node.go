@@ -180,6 +180,6 @@ func (n *Node) Err() error {
 	return ErrClosed
 }
 
-// Close transfers the leadership if this node is the leader, and closes the store. If ctx ends
-// first, the directory is left as after a crash.
+// Close transfers the leadership if this node is the leader, and closes the store. It has half a second after ctx is
+// cancelled, and at least as long with a deadline. If that is not enough, the directory is left as after a crash.
 func (n *Node) Close(ctx context.Context) error { return n.member().Close(ctx) }

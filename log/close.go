@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"syscall"
 
+	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -17,18 +18,22 @@ import (
 // If a log from Open had records, got more, and is closed before its first check of retention, Close makes that check.
 // It takes at most five seconds, and at most half of the time that ctx has left.
 //
+// Close has half a second even if ctx has ended, so you can pass the context whose end has stopped your program.
+//
 // On a full disk, Close leaves out the files that do not fit, and the next recovery rebuilds them. That is no error,
 // unless the program keeps the points itself. It then gets ErrNoSpace, and must not set Options.Clean next time.
 //
 // If an I/O error has disabled appends, Close only closes the files, and returns that error. For a log of a
 // store it returns ErrOwned, so close the store instead.
 func (l *Log) Close(ctx context.Context) (Points, error) {
-	return finished(ctx, l, func() (Points, error) {
+	closing, cancel := wait.WithGrace(ctx)
+	defer cancel()
+	return finished(closing, l, func() (Points, error) {
 		if l.o.Owned {
 			return l.Points(), ErrOwned
 		}
 		l.alone.upkeep.finish(ctx)
-		return l.shut(ctx)
+		return l.shut(closing)
 	})
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/basics/version"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/cluster/node"
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/cluster/transport"
@@ -183,5 +184,7 @@ func (m *Member) Add(ctx context.Context, id int32, address string) error {
 
 // Close closes the node, and then its connections.
 func (m *Member) Close(ctx context.Context) error {
+	ctx, cancel := wait.WithGrace(ctx)
+	defer cancel()
 	return errors.Join(m.node.Close(ctx), m.transport.Close())
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/test/totals"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -106,9 +107,7 @@ func (h *history) live(work func(*life)) {
 // ends the commits that wait for a retry, because the clock stands still while an abort waits for their mutex.
 func (l *life) halt() {
 	l.isDead.Store(true)
-	ended, cancel := context.WithCancel(context.Background())
-	cancel()
-	_ = l.store.Close(ended)
+	_ = l.store.Close(wait.Spent())
 	synctest.Wait()
 }
 

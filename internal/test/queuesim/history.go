@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -242,10 +243,8 @@ func (h *history) life(last bool) (clean bool) {
 
 // dropProducers stops the timers of the producers, which would keep their closed store in memory.
 func (h *history) dropProducers() {
-	ended, cancel := context.WithCancel(context.Background())
-	cancel()
 	for _, p := range h.producers {
-		_ = p.Close(ended) // it cannot end its transaction any more
+		_ = p.Close(wait.Spent()) // it cannot end its transaction any more
 	}
 	h.producers = nil
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -34,9 +35,7 @@ type fullStop struct {
 var fullStops = []fullStop{
 	{"close", false, func(h *fullHistory) { h.must("close", h.store.Close(h.t.Context())) }},
 	{"failed close", false, func(h *fullHistory) {
-		ctx, cancel := context.WithCancel(h.t.Context())
-		cancel()
-		_ = h.store.Close(ctx)
+		_ = h.store.Close(wait.Spent())
 		synctest.Wait()
 	}},
 	{"kill", false, func(h *fullHistory) { h.disk = h.disk.KillClone() }},

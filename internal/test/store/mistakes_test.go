@@ -202,7 +202,7 @@ func TestStoreClose_ReportsRecordsThatItCannotAppend(t *testing.T) {
 	p := newProducer(t, s, oncelog.ProducerOptions{Linger: time.Hour})
 	succeed(t, errorOf(p.Send(ctx, "t", message("", "a"))))
 	succeed(t, s.DeleteTopic(ctx, "t"))
-	if err := s.Close(ctx); !errors.Is(err, oncelog.ErrUnknownPartition) || !strings.Contains(err.Error(), "Producer was not closed") {
+	if err := s.Close(ctx); !errors.Is(err, oncelog.ErrUnknownPartition) || !strings.Contains(err.Error(), "records that a Producer has taken") {
 		t.Errorf("Close: %v", err)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -191,7 +192,7 @@ func TestClose_Again(t *testing.T) {
 	q := newProducer(t, s, oncelog.ProducerOptions{TransactionalID: "id"})
 	begin(t, q)
 	for _, p := range []*oncelog.Producer{p, q} {
-		if err := p.Close(ended()); !errors.Is(err, context.Canceled) {
+		if err := p.Close(wait.Spent()); !errors.Is(err, context.Canceled) {
 			t.Errorf("close: %v", err)
 		}
 		if err := p.Close(t.Context()); err != nil {
