@@ -262,7 +262,7 @@ type Config struct {
 	// RetentionAge is the age at which a segment is removed, if Delete is set. By default there is no limit.
 	RetentionAge time.Duration
 	// RetentionBytes is the size of the log above which its oldest segments are removed, if Delete is set. By
-	// default there is no limit.
+	// default there is no limit. Only whole segments are removed, so the log can exceed the limit by SegmentBytes.
 	RetentionBytes int64
 	// ProducerExpiration is the time after which the state of an idle producer is removed. The default is 24
 	// hours.
