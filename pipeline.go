@@ -22,8 +22,11 @@ type PipelineOptions struct {
 	Group string
 	// Topic is the input. The pipeline begins at the group's committed offsets, or else at the first records.
 	Topic string
-	// Workers is the number of goroutines that call the handler, at most 1,000; 0: 1. Each partition belongs to
-	// one of them, so workers beyond the number of partitions stay idle.
+	// MoreTopics are further inputs, as for a join. Their partitions take turns, so there is no order between the inputs.
+	// With several workers, all inputs must have the same number of partitions, so that equal keys meet in one worker.
+	MoreTopics []string
+	// Workers is the number of goroutines that call the handler, at most 1,000; 0: 1. Partition i of each input
+	// belongs to worker i % Workers, so workers beyond the number of partitions get no records.
 	Workers int
 	// StopAtEnd makes RunPipeline return once it has committed the records that a reader at ReadCommitted could
 	// see when it began to read. It may also handle some later ones.
@@ -33,6 +36,19 @@ type PipelineOptions struct {
 	Load func(ctx context.Context) error
 	// Compression is the codec for the output.
 	Compression batch.Codec
+	// Flush, unless it is nil, is called by a worker before each of its commits, on the goroutine of its handler. So the
+	// handler may just collect copies of its records, and Flush writes them to another system, or sends each changed key
+	// once. What it sends is part of that commit. It may find nothing to do, and it is not called at a stop or after
+	// an error. So start each call of RunPipeline with nothing collected, because it handles those records again.
+	Flush func(ctx context.Context, worker int, out *Output) error
+	// Tick, unless it is nil, is called by each worker about once a second, on the goroutine of its handler, even without
+	// input. Use it to close windows. The worker has handled every record that was appended to its partitions before
+	// caughtUp, which is a time of Options.Now. So a backlog, or an ongoing transaction in an input, delays the call.
+	// A record gets its timestamp before it is appended, so allow for the linger and the clock of its producer.
+	//
+	// What Tick sends is committed like the output of a handler. If it sends nothing, nothing is written. With StopAtEnd,
+	// each worker calls it once, at the end, unless a transaction in its input stays ongoing for another second.
+	Tick func(ctx context.Context, worker int, caughtUp time.Time, out *Output) error
 }
 
 const pipelineWorkersMax = 1000
@@ -44,18 +60,26 @@ func (o *PipelineOptions) validate() error {
 	case o.Workers < 0 || o.Workers > pipelineWorkersMax:
 		return fmt.Errorf("%w: Workers is %d, want 1 to %d, or 0 for the default", ErrInvalidOptions, o.Workers, pipelineWorkersMax)
 	}
+	for i, name := range o.MoreTopics {
+		if name == "" || name == o.Topic || slices.Contains(o.MoreTopics[:i], name) {
+			return fmt.Errorf("%w: MoreTopics has %q, but each input must be named, and only once", ErrInvalidOptions, name)
+		}
+	}
 	return cmp.Or(checkCompression(o.Compression), offsets.CheckNamed(o.Group))
 }
 
 // RunPipeline calls handle for each committed record of a topic, in the order of its partition, until ctx ends. What
 // handle sends to out is committed together with the group's offsets, so each record takes effect exactly once. The
-// record is read-only, and it and out are valid only until handle returns. In a cluster, call RunPipeline in the
-// function that Node.Lead runs.
+// record is read-only, and it and out are valid only until handle returns, so copy what you keep, or use Record.Clone.
+// In a cluster, call RunPipeline in the function that Node.Lead runs.
 //
 // A transaction ends when the input runs dry, or with the first record that ends after 5 ms. The next one begins while
-// the last ones are flushed. So after a crash, handle sees the records of several transactions again, and its
-// effects outside the store must be idempotent. A transaction times out a minute after it has first written to a
-// partition, which ends the call, so handle should take less.
+// the last ones are flushed. So after a crash, and also after a stop, handle sees some records again, and effects outside
+// the store must be idempotent. A transaction times out a minute after it has first written to a partition, which ends
+// the call. So do slow work before the first Send.
+//
+// If retention deletes records before the pipeline has read them, it logs that to Options.Logger, or else to
+// slog.Default, and continues at the first record that is left.
 //
 // # State
 //
@@ -66,14 +90,16 @@ func (o *PipelineOptions) validate() error {
 //
 // Workers commit independently, so with several workers, each piece of state must belong to one partition of the input.
 // A lock is not enough: a worker could commit a total that includes a record whose transaction is then aborted. Keys
-// move when the input gets more partitions, so keep state by partition and key, as the example for totals does.
+// move when the input gets more partitions, so keep state by partition and key, as the example for totals does. Two
+// pipelines must not share state either. To join topics, read them in one pipeline, with PipelineOptions.MoreTopics.
 //
 // # Errors and stops
 //
 // If handle returns an error or panics, or if Output.Send has failed, nothing of that record is committed, and the error
 // of RunPipeline names its topic, partition and offset. Some earlier records may be uncommitted too, so never skip a bad
 // record by moving the group's offset. Send it to a dead-letter topic instead, and return nil. Repeated calls always
-// advance up to a record that keeps failing.
+// advance up to a record that keeps failing. An error or a panic of Flush or Tick also ends the call, and aborts the
+// transaction.
 //
 // When ctx ends, the pipeline aborts its ongoing transactions and returns nil, or with StopAtEnd the error of ctx. A
 // record whose handler ends after that is not committed, even if it returns nil. If a handler or the store has not
@@ -100,8 +126,9 @@ func (s *Store) RunPipeline(ctx context.Context, o PipelineOptions, handle func(
 		return fmt.Errorf("%w: the pipeline has no handler", ErrInvalidOptions)
 	}
 	o.Workers = cmp.Or(o.Workers, 1)
+	o.MoreTopics = slices.Clone(o.MoreTopics)
 	p := &pipeline{store: s, o: o, handle: handle, caller: ctx, released: make(chan struct{})}
-	_, err := s.Topic(o.Topic)
+	err := p.checkInputs()
 	if err == nil {
 		err = p.run()
 	}
@@ -135,6 +162,26 @@ var errPipelineDone = errors.New("oncelog: the pipeline has reached the end of i
 // stragglerTime is how long a pipeline that stops gives its workers to abort their own transactions. It then fences
 // them, so that a slow handler holds up neither readers nor a successor.
 const stragglerTime = 100 * time.Millisecond
+
+// checkInputs returns an error if an input is missing, or if equal keys of two inputs would go to different workers.
+func (p *pipeline) checkInputs() error {
+	first, err := p.store.Topic(p.o.Topic)
+	if err != nil {
+		return err
+	}
+	for _, name := range p.o.MoreTopics {
+		other, err := p.store.Topic(name)
+		if err != nil {
+			return err
+		}
+		if p.o.Workers > 1 && len(other.Partitions) != len(first.Partitions) {
+			return fmt.Errorf("%w: topic %q has %d partitions and topic %q has %d, so equal keys would go to different workers; "+
+				"use one worker, or inputs with the same number of partitions",
+				ErrInvalidOptions, first.Name, len(first.Partitions), other.Name, len(other.Partitions))
+		}
+	}
+	return nil
+}
 
 // run returns the result of RunPipeline.
 func (p *pipeline) run() error {
@@ -206,7 +253,7 @@ func (p *pipeline) start() error {
 		if err != nil {
 			return err
 		}
-		p.workers = append(p.workers, newPipelineWorker(p, producer))
+		p.workers = append(p.workers, newPipelineWorker(p, n, producer))
 	}
 	if err := p.fence(p.working, ids.ongoing(p.store)); err != nil {
 		return err
@@ -217,8 +264,33 @@ func (p *pipeline) start() error {
 		if err != nil {
 			return err
 		}
+		w.reader.onReset = p.warnOfReset
+	}
+	return p.commitStart()
+}
+
+// commitStart commits the offsets at which the workers begin, because their transactions include only those that have
+// moved. The group is then complete for tools, and the offsets of quiet partitions do not expire between short calls.
+func (p *pipeline) commitStart() error {
+	for n, w := range slices.Backward(p.workers) {
+		start := w.reader.Offsets()
+		if len(start) == 0 {
+			continue
+		}
+		o := CommitOptions{NoWait: n > 0} // They all go to one log, so the last wait covers the others.
+		err := p.patiently(p.working, func() error { return p.store.groups.Commit(p.working, p.o.Group, start, o) })
+		if err != nil {
+			return fmt.Errorf("commit the first offsets: %w", err)
+		}
 	}
 	return nil
+}
+
+// warnOfReset logs an EventOffsetReset, because the handler may never get the records before the new offset.
+func (p *pipeline) warnOfReset(e Event) {
+	p.store.warnings().Warn("a pipeline continues at another offset, because its own does not exist; "+
+		"if retention has deleted the records between them, they are skipped, so keep the input longer",
+		"group", p.o.Group, "topic", e.Partition.Topic, "partition", e.Partition.Index, "from", e.From, "to", e.To, "error", e.Err)
 }
 
 // replacePredecessor stops the group's running pipeline, and waits until that can write nothing more. New producers
@@ -270,7 +342,7 @@ func (p *pipeline) fence(ctx context.Context, ids []string) error {
 func (p *pipeline) newReader(nth int) (*Reader, error) {
 	o := ReaderOptions{Topic: p.o.Topic, FollowNewPartitions: true, Group: p.o.Group, Isolation: ReadCommitted, BytesMax: pipelineReadBytes}
 	for fenced := false; ; fenced = true {
-		r, err := p.store.newReader(p.working, o, partitionShare{nth: nth, of: p.o.Workers})
+		r, err := p.store.newReader(p.working, o, partitionShare{nth: nth, of: p.o.Workers, moreTopics: p.o.MoreTopics})
 		unstable, found := errors.AsType[*unstableError](err)
 		if !found || (fenced && len(unstable.ids) == 0) {
 			return r, err
@@ -370,323 +442,4 @@ func (p *pipeline) patiently(ctx context.Context, attempt func() error) error {
 
 func isShortage(err error) bool {
 	return err != nil && isTemporary(err) && (errors.Is(err, ErrNoSpace) || errors.Is(err, ErrTierUnavailable))
-}
-
-const (
-	// pipelineInterval is how long a transaction takes records. A commit then takes about 2% of a busy worker's time.
-	pipelineInterval = 5 * time.Millisecond
-	// pipelineFlightsMax is how many commits of a worker may wait for their flush while it goes on.
-	pipelineFlightsMax = 4
-	// pipelineReadBytes is how much a worker reads at once.
-	pipelineReadBytes = 256 << 10
-	// pipelineBatchBytes is the size of a full batch. The end of a transaction bounds the delay, so it is larger than
-	// a producer's default. It still goes through the write buffer with either durability.
-	pipelineBatchBytes = 192 << 10
-	// recordsPerClock is how many records a worker handles between two readings of the clock.
-	recordsPerClock = 64
-)
-
-// pipelineWorker handles the records of some partitions in the transactions of one producer. It has two goroutines: run
-// reads, calls the handler and commits, and land waits for the flushes of the commits.
-type pipelineWorker struct {
-	*pipeline
-	reader   *Reader
-	out      outlet
-	flights  chan flight // commits that land has not taken yet
-	isClosed atomic.Bool // it has no transaction, and begins none
-
-	// Only run uses the rest.
-	record  Record
-	handled int64 // the position after the last record of the present result whose handler has succeeded
-	txn     *Txn  // nil: none is ongoing
-	began   time.Time
-	count   int // of the records in txn
-	// countMax begins at 1, and doubles whenever a transaction reaches it. So a call makes progress even if
-	// a failing handler aborts the transaction within its first milliseconds.
-	countMax int
-	// timer clears out.isTimely, so that a handler that suddenly slows down is noticed after one record. It does not replace
-	// the clock, because a timer is late while all processors are busy.
-	timer        *time.Timer
-	moved        []*source // whose offsets the next commit includes
-	hasCommitted bool
-	offsets      []OffsetCommit // memory for commit
-}
-
-// flight waits until a commit is durable and visible.
-type flight = func(context.Context) error
-
-func newPipelineWorker(p *pipeline, producer *Producer) *pipelineWorker {
-	w := &pipelineWorker{pipeline: p, flights: make(chan flight, pipelineFlightsMax-1), countMax: 1}
-	w.out.init(p, producer)
-	w.timer = time.AfterFunc(pipelineInterval, func() { w.out.isTimely.Store(false) })
-	w.timer.Stop()
-	return w
-}
-
-// run handles records until the pipeline stops, or with StopAtEnd until it has committed the last one.
-func (w *pipelineWorker) run() error {
-	var ends loopEnds
-	for {
-		found, err := w.fetch()
-		if err != nil {
-			return err
-		}
-		w.out.now = 0 // The input may be newer.
-		if w.o.StopAtEnd {
-			ends.note(w.reader, w.reader.results)
-		}
-		for i, result := range w.reader.results {
-			if err := w.handleAll(w.reader.reading[i], result.Fetched, w.reader.asked[i].Offset); err != nil {
-				return err
-			}
-		}
-		isAtEnd := w.o.StopAtEnd && (!found || ends.areReached())
-		isDry := isAtEnd || !found || !slices.ContainsFunc(w.reader.results, hasMore)
-		if isDry || (w.txn != nil && w.timeLeft() <= 0) {
-			err = w.commit(isDry)
-		}
-		if err != nil || isAtEnd {
-			return err
-		}
-	}
-}
-
-func hasMore(f FetchResult) bool { return f.NextOffset() < f.LastStable }
-
-// close aborts the ongoing transaction, if it can. Otherwise release fences the producer. A second call does nothing.
-func (w *pipelineWorker) close() {
-	w.timer.Stop()
-	if w.reader != nil {
-		w.reader.Close()
-	}
-	if !w.isClosed.Load() && w.out.endTransaction() == nil {
-		err := w.out.producer.Close(w.finishing)
-		w.isClosed.Store(err == nil || isAny(err, fencings))
-	}
-}
-
-// fetch reads the next batches, and reports whether it is worth reading again. It waits for new records only while
-// there is nothing to commit.
-func (w *pipelineWorker) fetch() (found bool, err error) {
-	mode := readWaiting
-	if w.o.StopAtEnd {
-		mode = readCopies
-	} else if len(w.moved) > 0 {
-		mode = readChanged
-	}
-	found, err = w.reader.fetch(w.working, mode)
-	switch {
-	case !isShortage(err):
-		return found, err
-	case len(w.moved) > 0:
-		return true, w.commit(true)
-	}
-	err = w.patiently(w.working, func() (err error) {
-		found, err = w.reader.fetch(w.working, mode)
-		return err
-	})
-	return found, err
-}
-
-// handleAll handles the records of one result, which was read from an offset.
-func (w *pipelineWorker) handleAll(s *source, f *Fetched, offset int64) error {
-	s.view.Reset(f)
-	w.handled = offset
-	for hasRecord := s.view.Next(); hasRecord; {
-		if w.txn != nil && w.isFull() {
-			if err := w.commitBefore(s, false); err != nil {
-				return err
-			}
-		}
-		if err := w.begin(); err != nil {
-			return err
-		}
-		w.noteMoved(s)
-		var failure error
-		hasRecord, failure = w.handleSome(s)
-		if failure != nil {
-			return w.fail(s, failure)
-		}
-	}
-	if err := s.view.Err(); err != nil {
-		return errors.Join(fmt.Errorf("read %s: %w", s.TopicPartition, err), w.commit(true))
-	}
-	if s.view.Position != w.handled { // It has skipped markers or aborted records, which must not count as lag.
-		w.noteMoved(s)
-	}
-	return nil
-}
-
-// handleSome calls the handler for the present record of a source and for the next ones, until it is time to look at
-// the clock. It reports whether the source has another record then. After an error, the source is at the failed one.
-func (w *pipelineWorker) handleSome(s *source) (hasRecord bool, err error) {
-	defer recoverInto(&err)
-	ctx, out, r, d := w.working, &w.out, &w.record, s.view.Record()
-	r.TopicPartition = s.TopicPartition
-	last := min(w.count+recordsPerClock, w.countMax)
-	for {
-		r.Offset, r.Timestamp, r.Key, r.Value, r.Headers = d.Offset, d.Timestamp, d.Key, d.Value, d.Headers
-		if err := w.handle(ctx, r, out.current()); err != nil {
-			probe(err)
-			return false, err
-		}
-		if out.refusal != nil {
-			return false, fmt.Errorf("the handler has returned nil, but a failed Send always ends the pipeline: %w", out.refusal)
-		}
-		if err := ctx.Err(); err != nil {
-			return false, err
-		}
-		out.turn++
-		w.count++
-		w.handled = s.view.Position
-		hasRecord = s.view.Next()
-		if !hasRecord || w.count >= last || !out.isTimely.Load() {
-			return hasRecord, nil
-		}
-	}
-}
-
-// fail returns the error for the record at which a source is. If its handler has sent nothing, it commits the earlier
-// records.
-func (w *pipelineWorker) fail(s *source, failure error) error {
-	if err := w.stopped(); err != nil { // The handler has probably failed because of that.
-		return err
-	}
-	failure = fmt.Errorf("the record at offset %d of topic %q, partition %d: %w", s.view.Record().Offset, s.Topic, s.Index, failure)
-	hasSent := w.out.sentTurn == w.out.turn
-	w.out.turn++
-	if hasSent || w.count == 0 {
-		return failure
-	}
-	return errors.Join(failure, unlessCausedBy(w.working, w.commitBefore(s, true)))
-}
-
-// stopped returns an error if the context of the handlers, or that of RunPipeline, has ended.
-func (w *pipelineWorker) stopped() error { return cmp.Or(contextErr(w.caller), w.working.Err()) }
-
-func (w *pipelineWorker) noteMoved(s *source) {
-	if !s.isMoved {
-		s.isMoved = true
-		w.moved = append(w.moved, s)
-	}
-}
-
-// isFull reports whether the transaction takes no more records. Otherwise it makes sure that the timer runs. A
-// transaction of one record needs none, and setting it would wake another thread.
-func (w *pipelineWorker) isFull() bool {
-	if w.count >= w.countMax {
-		return true
-	}
-	left := w.timeLeft()
-	if left > 0 && !w.out.isTimely.Swap(true) {
-		w.timer.Reset(left)
-	}
-	return left <= 0
-}
-
-func (w *pipelineWorker) timeLeft() time.Duration {
-	return pipelineInterval - w.store.now().Sub(w.began).Abs() // Options.Now may go back.
-}
-
-// begin begins a transaction unless one is ongoing.
-func (w *pipelineWorker) begin() error {
-	if w.txn != nil {
-		return nil
-	}
-	err := w.patiently(w.working, func() (err error) {
-		w.txn, err = w.out.producer.Begin(w.working)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	w.began = w.store.now()
-	w.count = 0
-	w.out.beginTransaction(w.txn)
-	return nil
-}
-
-// commitBefore commits without the record at which a source is.
-func (w *pipelineWorker) commitBefore(s *source, awaits bool) error {
-	position := s.view.Position
-	s.view.Position = s.view.Record().Offset
-	err := w.commit(awaits)
-	s.view.Position = position
-	return err
-}
-
-// commit commits the transaction with the offsets that have moved. With awaits it waits for the flush itself, which
-// saves a handover, and lets input gather meanwhile. Otherwise it leaves that to land.
-func (w *pipelineWorker) commit(awaits bool) error {
-	if len(w.moved) == 0 {
-		return nil
-	}
-	if err := w.begin(); err != nil {
-		return err
-	}
-	t := w.txn
-	w.txn = nil
-	w.timer.Stop()
-	misuse := w.out.endTransaction()
-	if w.count >= w.countMax {
-		w.countMax *= 2
-	}
-	// A handler that has left its work because a context has ended may have returned nil.
-	if err := cmp.Or(misuse, w.stopped(), w.out.refusal); err != nil {
-		return err
-	}
-	moved := w.takeOffsets()
-	err := w.patiently(w.working, func() error { return t.SendOffsets(w.finishing, w.o.Group, moved...) })
-	if err == nil {
-		err = w.patiently(w.working, func() error { return t.Commit(w.finishing) })
-	}
-	switch {
-	case err != nil:
-		return fmt.Errorf("commit: %w", err)
-	case t.flight == nil:
-	case awaits:
-		return w.await(t.flight)
-	default:
-		w.flights <- t.flight
-	}
-	return nil
-}
-
-// takeOffsets returns the offsets for the next commit. The first one has all partitions, so that the group is complete
-// for tools, and for a reader whose Start is not the first record.
-func (w *pipelineWorker) takeOffsets() []OffsetCommit {
-	if !w.hasCommitted {
-		w.hasCommitted = true
-		for _, s := range w.reader.sources {
-			w.noteMoved(s)
-		}
-	}
-	w.offsets = w.offsets[:0]
-	for _, s := range w.moved {
-		s.isMoved = false
-		offset := s.offsetIn(w.store)
-		offset.TopicID = s.topicID
-		w.offsets = append(w.offsets, offset)
-	}
-	w.moved = w.moved[:0]
-	return w.offsets
-}
-
-// land waits for the commits that run has left to it.
-func (w *pipelineWorker) land() {
-	for f := range w.flights {
-		_ = w.await(f) // It has stopped the pipeline.
-	}
-}
-
-// await waits for a commit, and stops the pipeline if its outcome stays unknown. Commit cannot be repeated to find
-// out, because the producer's epoch has moved on.
-func (w *pipelineWorker) await(f flight) error {
-	if err := w.patiently(w.finishing, func() error { return f(w.finishing) }); err != nil {
-		unsure := fmt.Errorf("commit: %w", err)
-		w.unsure.CompareAndSwap(nil, &unsure)
-		w.stop(unsure)
-		return unsure
-	}
-	return nil
 }

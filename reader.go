@@ -59,6 +59,7 @@ type Reader struct {
 	layoutChanged <-chan struct{} // of the store's partitions when followTopic last looked; nil until then
 	share         partitionShare  // of the topic's partitions that it reads
 	unfollowed    []*unfollowed   // its topics, unless it follows new partitions
+	onReset       func(Event)     // gets each EventOffsetReset, unless it is nil
 
 	guard   readerGuard
 	closed  atomic.Bool     // Close was called
@@ -87,8 +88,19 @@ type source struct {
 	isMoved bool // it is in pipelineWorker.moved
 }
 
-// partitionShare selects the partitions of a topic for one of several readers. The zero value selects all.
-type partitionShare struct{ nth, of int }
+// partitionShare selects the partitions for one of several readers. The zero value selects all of ReaderOptions.Topic.
+type partitionShare struct {
+	nth, of    int
+	moreTopics []string // which the reader reads like ReaderOptions.Topic
+}
+
+// topics returns the topics of a reader that has the given ReaderOptions.Topic.
+func (s partitionShare) topics(first string) []string {
+	if first == "" {
+		return nil
+	}
+	return append([]string{first}, s.moreTopics...)
+}
 
 func (s partitionShare) has(index int32) bool { return s.of == 0 || int(index)%s.of == s.nth }
 
@@ -180,14 +192,14 @@ func (s *Store) newReader(ctx context.Context, o ReaderOptions, share partitionS
 		return nil, err
 	}
 	partitions := o.Partitions
-	if o.Topic != "" {
-		t, err := s.Topic(o.Topic)
+	for _, name := range share.topics(o.Topic) {
+		t, err := s.Topic(name)
 		if err != nil {
 			return nil, err
 		}
 		for _, index := range t.Partitions {
 			if share.has(index) {
-				partitions = append(partitions, TopicPartition{Topic: o.Topic, Index: index})
+				partitions = append(partitions, TopicPartition{Topic: name, Index: index})
 			}
 		}
 	}
@@ -289,7 +301,9 @@ const stableWarnTime = 3 * time.Second
 // nothing new to commit. −1 ends that.
 func (r *Reader) join(more int) {
 	if r.options.Topic != "" { // Its sources may be changing on another goroutine.
-		r.store.groups.count(r.options.Group, r.options.Topic, more)
+		for _, name := range r.share.topics(r.options.Topic) {
+			r.store.groups.count(r.options.Group, name, more)
+		}
 		return
 	}
 	for _, s := range r.sources {

@@ -467,9 +467,22 @@ func (r *Reader) presentSources(ctx context.Context, view *Store) ([]*source, er
 		}
 		return r.sources, nil
 	}
-	t, _ := view.catalog.Topic(r.options.Topic)
+	var sources []*source
+	for _, name := range r.share.topics(r.options.Topic) {
+		present, err := r.sourcesOf(ctx, view, name)
+		if err != nil {
+			return nil, fmt.Errorf("read the new partitions of topic %q: %w", name, err)
+		}
+		sources = append(sources, present...)
+	}
+	return sources, nil
+}
+
+// sourcesOf returns a source for each present partition of a topic that belongs to the reader.
+func (r *Reader) sourcesOf(ctx context.Context, view *Store, name string) ([]*source, error) {
+	t, _ := view.catalog.Topic(name)
 	if len(t.Partitions) == 0 { // The next read reports the deletion.
-		return r.sources, nil
+		return slices.DeleteFunc(slices.Clone(r.sources), func(s *source) bool { return s.Topic != name }), nil
 	}
 	var sources, added []*source
 	for _, index := range t.Partitions {
@@ -485,10 +498,7 @@ func (r *Reader) presentSources(ctx context.Context, view *Store) ([]*source, er
 		}
 		sources = append(sources, s)
 	}
-	if err := r.locateAdded(ctx, view, added); err != nil {
-		return nil, fmt.Errorf("read the new partitions of topic %q: %w", t.Name, err)
-	}
-	return sources, nil
+	return sources, r.locateAdded(ctx, view, added)
 }
 
 // unfollowed is a topic whose new partitions a reader only reports.

@@ -340,7 +340,11 @@ func (r *Reader) reset(s *source, err error) error {
 	if e != nil {
 		return fmt.Errorf("read %s: %w", s.TopicPartition, e)
 	}
-	r.store.catalog.Report(Event{Kind: EventOffsetReset, Partition: s.TopicPartition, From: from, To: offset, Err: err})
+	event := Event{Kind: EventOffsetReset, Partition: s.TopicPartition, From: from, To: offset, Err: err}
+	r.store.catalog.Report(event)
+	if r.onReset != nil {
+		r.onReset(event)
+	}
 	s.view.Position = offset
 	r.markDue(s)
 	return nil

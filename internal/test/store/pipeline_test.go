@@ -154,11 +154,14 @@ func TestRunPipeline_Refused(t *testing.T) {
 	withPipelineBed(t, oncelog.Options{}, 1, nil, func(t *testing.T, b pipelineBed) {
 		stop := b.start(oncelog.PipelineOptions{}, copyRecord)
 		for text, o := range map[string]oncelog.PipelineOptions{
-			"needs a Group":    {Topic: "t"},
-			"and a Topic":      {Group: "g"},
-			"Workers is -1":    {Group: "g", Topic: "t", Workers: -1},
-			"Workers is 1001":  {Group: "g", Topic: "t", Workers: 1001},
-			"Compression is 9": {Group: "g", Topic: "t", Compression: 9},
+			"needs a Group":        {Topic: "t"},
+			"and a Topic":          {Group: "g"},
+			"Workers is -1":        {Group: "g", Topic: "t", Workers: -1},
+			"Workers is 1001":      {Group: "g", Topic: "t", Workers: 1001},
+			`MoreTopics has ""`:    {Group: "g", Topic: "t", MoreTopics: []string{""}},
+			`MoreTopics has "t"`:   {Group: "g", Topic: "t", MoreTopics: []string{"t"}},
+			`MoreTopics has "out"`: {Group: "g", Topic: "t", MoreTopics: []string{"out", "out"}},
+			"Compression is 9":     {Group: "g", Topic: "t", Compression: 9},
 		} {
 			err := b.RunPipeline(t.Context(), o, copyRecord)
 			wantIs(t, err, oncelog.ErrInvalidOptions)
@@ -310,9 +313,9 @@ func TestRunPipeline_WritesOnlyWhatHasMoved(t *testing.T) {
 			mustAppend(t, b.Store, partition(7), "x")
 			synctest.Wait()
 		}
-		// The first commit has 20 offsets, the others have one, and each has a marker.
+		// The start commits 20 offsets, and each transaction has one offset and a marker.
 		offsets := must(b.Find(b.Transactions().OffsetsPartition("g")))
-		if got := must(offsets.Offsets()).LogEnd; got != 20+9+10 {
+		if got := must(offsets.Offsets()).LogEnd; got != 20+10+10 {
 			t.Errorf("10 commits have written %d records", got)
 		}
 		check(leaveOngoing(t, b.Store, "other", "t", "aborted").Abort(t.Context()))

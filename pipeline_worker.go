@@ -1,0 +1,400 @@
+package oncelog
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// pipelineInterval is how long a transaction takes records. A commit then takes about 2% of a busy worker's time.
+	pipelineInterval = 5 * time.Millisecond
+	// pipelineFlightsMax is how many commits of a worker may wait for their flush while it goes on.
+	pipelineFlightsMax = 4
+	// pipelineReadBytes is how much a worker reads at once.
+	pipelineReadBytes = 256 << 10
+	// pipelineBatchBytes is the size of a full batch. The end of a transaction bounds the delay, so it is larger than
+	// a producer's default. It still goes through the write buffer with either durability.
+	pipelineBatchBytes = 192 << 10
+	// recordsPerClock is how many records a worker handles between two readings of the clock.
+	recordsPerClock = 64
+	// commitsPerTurn is how many transactions a worker fills from one partition before it turns to its others. Only a slow
+	// handler needs that many for one read.
+	commitsPerTurn = 32
+)
+
+// pipelineWorker handles the records of some partitions in the transactions of one producer. It has two goroutines: run
+// reads, calls the handler and commits, and land waits for the flushes of the commits.
+type pipelineWorker struct {
+	*pipeline
+	nth      int
+	reader   *Reader
+	out      outlet
+	flights  chan flight // commits that land has not taken yet
+	isClosed atomic.Bool // it has no transaction, and begins none
+
+	// Only run uses the rest.
+	record  Record
+	handled int64 // the position after the last record of the present result whose handler has succeeded
+	txn     *Txn  // nil: none is ongoing
+	began   time.Time
+	count   int // of the records in txn
+	// countMax begins at 1, and doubles whenever a transaction reaches it. So a call makes progress even if
+	// a failing handler aborts the transaction within its first milliseconds.
+	countMax int
+	// timer clears out.isTimely, so that a handler that suddenly slows down is noticed after one record. It does not replace
+	// the clock, because a timer is late while all processors are busy.
+	timer   *time.Timer
+	moved   []*source      // whose offsets the next commit includes
+	offsets []OffsetCommit // memory for commit
+	ticks   ticks
+}
+
+// flight waits until a commit is durable and visible.
+type flight = func(context.Context) error
+
+func newPipelineWorker(p *pipeline, nth int, producer *Producer) *pipelineWorker {
+	w := &pipelineWorker{pipeline: p, nth: nth, flights: make(chan flight, pipelineFlightsMax-1), countMax: 1}
+	w.out.init(p, producer)
+	w.timer = time.AfterFunc(pipelineInterval, func() { w.out.isTimely.Store(false) })
+	w.timer.Stop()
+	return w
+}
+
+// run handles records until the pipeline stops, or with StopAtEnd until it has committed the last one.
+func (w *pipelineWorker) run() error {
+	if err := w.tick(); err != nil {
+		return err
+	}
+	var ends loopEnds
+	for {
+		partitions := len(w.reader.sources)
+		found, err := w.fetch()
+		if err != nil {
+			return err
+		}
+		if len(w.reader.sources) != partitions {
+			w.warnOfUnequalInputs()
+		}
+		w.out.now = 0 // The input may be newer.
+		if w.o.StopAtEnd {
+			ends.note(w.reader, w.reader.results)
+		}
+		hasBacklog := false
+		for i, result := range w.reader.results {
+			s := w.reader.reading[i]
+			if err := w.handleAll(s, result.Fetched, w.reader.asked[i].Offset); err != nil {
+				return err
+			}
+			hasBacklog = hasBacklog || s.view.Position < result.LastStable
+		}
+		if err := w.tick(); err != nil {
+			return err
+		}
+		isAtEnd := w.o.StopAtEnd && (!found || ends.areReached())
+		isDry := isAtEnd || !found || !hasBacklog
+		if isDry || (w.txn != nil && w.timeLeft() <= 0) {
+			err = w.commit(isDry)
+		}
+		if err != nil {
+			return err
+		}
+		if isAtEnd {
+			w.warnOfHiddenInput()
+			return nil
+		}
+	}
+}
+
+// warnOfUnequalInputs logs that the next call would be refused. This one goes on, because partitions cannot be added to
+// several topics at once.
+func (w *pipelineWorker) warnOfUnequalInputs() {
+	if err := w.checkInputs(); errors.Is(err, ErrInvalidOptions) {
+		w.store.warnings().Warn("the inputs of a pipeline no longer have the same number of partitions", "group", w.o.Group, "error", err)
+	}
+}
+
+// warnOfHiddenInput logs the old transactions at which StopAtEnd has stopped, because they may hide committed records.
+func (w *pipelineWorker) warnOfHiddenInput() {
+	for _, s := range w.reader.sources {
+		u, isHeld, _ := w.store.Undecided(s.TopicPartition) // The call has done its work, even if the partition fails now.
+		if isHeld && w.store.now().Sub(u.Since) >= stableWarnTime {
+			w.store.warnings().Warn("a pipeline stops at an ongoing transaction in its input; if its program has crashed, a new producer with its id aborts it",
+				"group", w.o.Group, "topic", s.Topic, "partition", s.Index, "transactional_id", u.TransactionalID)
+		}
+	}
+}
+
+// close aborts the ongoing transaction, if it can. Otherwise release fences the producer. A second call does nothing.
+func (w *pipelineWorker) close() {
+	w.timer.Stop()
+	if w.reader != nil {
+		w.reader.Close()
+	}
+	if !w.isClosed.Load() && w.out.endTransaction() == nil {
+		err := w.out.producer.Close(w.finishing)
+		w.isClosed.Store(err == nil || isAny(err, fencings))
+	}
+}
+
+// fetch reads the next batches, and reports whether it is worth reading again. It waits for new records only while
+// there is nothing to commit, and at most until the next tick.
+func (w *pipelineWorker) fetch() (found bool, err error) {
+	ctx, mode := w.working, readWaiting
+	switch {
+	case w.o.StopAtEnd:
+		mode = readCopies
+	case w.hasUncommitted():
+		mode = readChanged
+	case w.o.Tick != nil:
+		ctx = w.ticks.interval
+	}
+	found, err = w.reader.fetch(ctx, mode)
+	switch {
+	case err == nil:
+		return found, nil
+	case !isShortage(err):
+		return false, cmp.Or(unlessCausedBy(ctx, err), w.stopped())
+	case w.hasUncommitted():
+		return true, w.commit(true)
+	}
+	err = w.patiently(w.working, func() (err error) {
+		found, err = w.reader.fetch(w.working, mode)
+		return err
+	})
+	return found, err
+}
+
+// hasUncommitted reports whether there is anything to commit. Tick begins a transaction without moving an offset.
+func (w *pipelineWorker) hasUncommitted() bool { return len(w.moved) > 0 || w.txn != nil }
+
+// handleAll handles the records of one result, which was read from an offset. If the turn of the source ends first,
+// a later fetch reads the rest again.
+func (w *pipelineWorker) handleAll(s *source, f *Fetched, offset int64) error {
+	s.view.Reset(f)
+	w.handled = offset
+	commits := 0
+	for hasRecord := s.view.Next(); hasRecord; {
+		if w.txn != nil && w.isFull() {
+			if err := w.commitBefore(s, false); err != nil {
+				return err
+			}
+			commits++
+			if commits == commitsPerTurn && len(w.reader.sources) > 1 {
+				s.view.Position = s.view.Record().Offset
+				s.view.Close()
+				return nil
+			}
+		}
+		if err := w.begin(); err != nil {
+			return err
+		}
+		w.noteMoved(s)
+		var failure error
+		hasRecord, failure = w.handleSome(s)
+		if failure != nil {
+			return w.fail(s, failure)
+		}
+	}
+	if err := s.view.Err(); err != nil {
+		return errors.Join(fmt.Errorf("read %s: %w", s.TopicPartition, err), w.commit(true))
+	}
+	if s.view.Position != w.handled { // It has skipped markers or aborted records, which must not count as lag.
+		w.noteMoved(s)
+	}
+	return nil
+}
+
+// handleSome calls the handler for the present record of a source and for the next ones, until it is time to look at
+// the clock. It reports whether the source has another record then. After an error, the source is at the failed one.
+func (w *pipelineWorker) handleSome(s *source) (hasRecord bool, err error) {
+	defer recoverInto(&err)
+	ctx, out, r, d := w.working, &w.out, &w.record, s.view.Record()
+	r.TopicPartition = s.TopicPartition
+	last := min(w.count+recordsPerClock, w.countMax)
+	for {
+		r.Offset, r.Timestamp, r.Key, r.Value, r.Headers = d.Offset, d.Timestamp, d.Key, d.Value, d.Headers
+		if err := w.handle(ctx, r, out.current()); err != nil {
+			probe(err)
+			return false, err
+		}
+		if out.refusal != nil {
+			return false, fmt.Errorf("the handler has returned nil, but a failed Send always ends the pipeline: %w", out.refusal)
+		}
+		if err := ctx.Err(); err != nil {
+			return false, err
+		}
+		out.turn++
+		w.count++
+		w.handled = s.view.Position
+		hasRecord = s.view.Next()
+		if !hasRecord || w.count >= last || !out.isTimely.Load() {
+			return hasRecord, nil
+		}
+	}
+}
+
+// fail returns the error for the record at which a source is. If its handler has sent nothing, it commits the earlier
+// records, unless Flush would then send what that handler has collected.
+func (w *pipelineWorker) fail(s *source, failure error) error {
+	if err := w.stopped(); err != nil { // The handler has probably failed because of that.
+		return err
+	}
+	failure = fmt.Errorf("the record at offset %d of topic %q, partition %d: %w", s.view.Record().Offset, s.Topic, s.Index, failure)
+	hasSent := w.out.sentTurn == w.out.turn
+	w.out.turn++
+	if hasSent || w.count == 0 || w.o.Flush != nil {
+		return failure
+	}
+	return errors.Join(failure, unlessCausedBy(w.working, w.commitBefore(s, true)))
+}
+
+// call runs Flush or Tick like a handler, in the ongoing transaction.
+func (w *pipelineWorker) call(name string, f func(context.Context, int, *Output) error) error {
+	if err := w.stopped(); err != nil {
+		return err
+	}
+	w.out.now = 0
+	failure := func() (err error) {
+		defer recoverInto(&err)
+		err = f(w.working, w.nth, w.out.current())
+		probe(err)
+		return cmp.Or(err, w.out.refusal)
+	}()
+	w.out.turn++
+	if err := w.stopped(); err != nil || failure == nil { // The function has probably failed because of the stop.
+		return err
+	}
+	return fmt.Errorf("%s of worker %d: %w", name, w.nth, failure)
+}
+
+// stopped returns an error if the context of the handlers, or that of RunPipeline, has ended.
+func (w *pipelineWorker) stopped() error { return cmp.Or(contextErr(w.caller), w.working.Err()) }
+
+func (w *pipelineWorker) noteMoved(s *source) {
+	if !s.isMoved {
+		s.isMoved = true
+		w.moved = append(w.moved, s)
+	}
+}
+
+// isFull reports whether the transaction takes no more records. Otherwise it makes sure that the timer runs. A
+// transaction of one record needs none, and setting it would wake another thread.
+func (w *pipelineWorker) isFull() bool {
+	if w.count >= w.countMax {
+		return true
+	}
+	left := w.timeLeft()
+	if left > 0 && !w.out.isTimely.Swap(true) {
+		w.timer.Reset(left)
+	}
+	return left <= 0
+}
+
+func (w *pipelineWorker) timeLeft() time.Duration {
+	return pipelineInterval - w.store.now().Sub(w.began).Abs() // Options.Now may go back.
+}
+
+// begin begins a transaction unless one is ongoing.
+func (w *pipelineWorker) begin() error {
+	if w.txn != nil {
+		return nil
+	}
+	err := w.patiently(w.working, func() (err error) {
+		w.txn, err = w.out.producer.Begin(w.working)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	w.began = w.store.now()
+	w.count = 0
+	w.out.beginTransaction(w.txn)
+	return nil
+}
+
+// commitBefore commits without the record at which a source is.
+func (w *pipelineWorker) commitBefore(s *source, awaits bool) error {
+	position := s.view.Position
+	s.view.Position = s.view.Record().Offset
+	err := w.commit(awaits)
+	s.view.Position = position
+	return err
+}
+
+// commit commits the transaction with the offsets that have moved. With awaits it waits for the flush itself, which
+// saves a handover, and lets input gather meanwhile. Otherwise it leaves that to land.
+func (w *pipelineWorker) commit(awaits bool) error {
+	if !w.hasUncommitted() {
+		return nil
+	}
+	err := w.begin()
+	if err == nil && w.o.Flush != nil {
+		err = w.call("Flush", w.o.Flush)
+	}
+	if err != nil {
+		return err
+	}
+	t := w.txn
+	w.txn = nil
+	w.timer.Stop()
+	misuse := w.out.endTransaction()
+	if w.count >= w.countMax {
+		w.countMax *= 2
+	}
+	// A handler that has left its work because a context has ended may have returned nil.
+	if err := cmp.Or(misuse, w.stopped(), w.out.refusal); err != nil {
+		return err
+	}
+	if moved := w.takeOffsets(); len(moved) > 0 {
+		err = w.patiently(w.working, func() error { return t.SendOffsets(w.finishing, w.o.Group, moved...) })
+	}
+	if err == nil {
+		err = w.patiently(w.working, func() error { return t.Commit(w.finishing) })
+	}
+	switch {
+	case err != nil:
+		return fmt.Errorf("commit: %w", err)
+	case t.flight == nil:
+	case awaits:
+		return w.await(t.flight)
+	default:
+		w.flights <- t.flight
+	}
+	return nil
+}
+
+// takeOffsets returns the offsets for the next commit.
+func (w *pipelineWorker) takeOffsets() []OffsetCommit {
+	w.offsets = w.offsets[:0]
+	for _, s := range w.moved {
+		s.isMoved = false
+		offset := s.offsetIn(w.store)
+		offset.TopicID = s.topicID
+		w.offsets = append(w.offsets, offset)
+	}
+	w.moved = w.moved[:0]
+	return w.offsets
+}
+
+// land waits for the commits that run has left to it.
+func (w *pipelineWorker) land() {
+	for f := range w.flights {
+		_ = w.await(f) // It has stopped the pipeline.
+	}
+}
+
+// await waits for a commit, and stops the pipeline if its outcome stays unknown. Commit cannot be repeated to find
+// out, because the producer's epoch has moved on.
+func (w *pipelineWorker) await(f flight) error {
+	if err := w.patiently(w.finishing, func() error { return f(w.finishing) }); err != nil {
+		unsure := fmt.Errorf("commit: %w", err)
+		w.unsure.CompareAndSwap(nil, &unsure)
+		w.stop(unsure)
+		return unsure
+	}
+	return nil
+}
