@@ -108,7 +108,8 @@ func (o *PipelineOptions) validate() error {
 // A second call for the group fences the first, which returns txn.ErrProducerFenced. A timeout does not match that
 // error. The second call does not wait for the first one's handlers, so give each call its own state. The pipeline also
 // fences any other producer whose ongoing transaction has an offset of the group in the topic. It cannot stop other
-// consumers of the group, so stop those first. The workers use the transactional ids
+// consumers of the group, so stop those first. A broker on the store shows the pipeline as the group's only member, and
+// lets no Kafka client join, change or delete the group. The workers use the transactional ids
 // "oncelog-pipeline-GROUP-0", "oncelog-pipeline-GROUP-1" and so on.
 //
 // While the disk is full or the bucket is unavailable, the pipeline logs that to Options.Logger, or else to slog.Default,
@@ -310,6 +311,24 @@ func (p *pipeline) replacePredecessor() error {
 		}
 	}
 	return p.working.Err()
+}
+
+// PipelineGroups returns the groups that have a running pipeline.
+func (in storeInside) PipelineGroups() (groups []string) {
+	for group := range in.s.pipelines.Range {
+		groups = append(groups, group.(string))
+	}
+	return groups
+}
+
+// PipelineInputs returns the topics that the running pipeline of a group reads, or nil if the group has none.
+func (in storeInside) PipelineInputs(group string) []string {
+	running, found := in.s.pipelines.Load(group)
+	if !found {
+		return nil
+	}
+	o := &running.(*pipeline).o
+	return append([]string{o.Topic}, o.MoreTopics...)
 }
 
 // newProducer returns a producer for a worker. That ends the last transaction of its id.

@@ -38,6 +38,11 @@ func (c *Coordinator) Ask(ctx context.Context, name string, client net.Addr,
 	}
 	w := &Answer{ready: make(chan struct{})}
 	e := event(w)
+	if err := c.checkPipeline(name, e); err != nil {
+		c.unlock(g)
+		c.logRefusal(client, name, err)
+		return nil, err
+	}
 	switch e := e.(type) {
 	case *membership.ShareHeartbeat:
 		e.HasOffsets, err = c.hasOnlyOffsets(ctx, g)

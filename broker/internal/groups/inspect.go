@@ -12,10 +12,14 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/membership"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 )
 
 // describe describes a group. One that has only offsets is an empty classic group.
 func (c *Coordinator) describe(ctx context.Context, name string) (membership.Description, error) {
+	if m, found := c.pipelineMember(name); found {
+		return describePipeline(m), nil
+	}
 	g, err := c.lock(ctx, name)
 	if err != nil {
 		return membership.Description{}, err
@@ -50,7 +54,7 @@ func (c *Coordinator) Describer(ctx context.Context) func(name string) (membersh
 
 // List returns the groups of the store, and those in memory as they are now, by name.
 func (c *Coordinator) List(ctx context.Context) (list []kmsg.ListGroupsResponseGroup, err error) {
-	live := c.names()
+	live := append(c.names(), owner.Inside(c.store).PipelineGroups()...)
 	stored, err := c.store.Groups().List(ctx)
 	groups := make(map[string]kmsg.ListGroupsResponseGroup, len(stored))
 	for _, info := range stored {
@@ -98,9 +102,13 @@ type Status struct {
 
 // Active returns the groups that have members, by name.
 func (c *Coordinator) Active() (all []Status) {
+	pipelines := owner.Inside(c.store).PipelineGroups()
+	for _, name := range pipelines {
+		all = append(all, Status{Name: name, State: string(membership.Stable), Members: 1})
+	}
 	for _, name := range c.names() {
 		g := c.enter(name)
-		if g.machine != nil && g.machine.Summary().Members > 0 {
+		if g.machine != nil && g.machine.Summary().Members > 0 && !slices.Contains(pipelines, name) {
 			state, consumer := g.machine.State()
 			all = append(all, Status{name, string(state), consumer, g.machine.Summary().Members, g.machine.IsShare()})
 		}
@@ -112,6 +120,9 @@ func (c *Coordinator) Active() (all []Status) {
 
 // Assigned returns the partitions that the members of a consumer group have.
 func (c *Coordinator) Assigned(group string) []oncelog.TopicPartition {
+	if m, found := c.pipelineMember(group); found {
+		return m.Assigned
+	}
 	topics := c.topics.now().topics
 	g := c.enter(group)
 	defer c.unlock(g)
@@ -131,6 +142,9 @@ type Member struct {
 
 // Members returns the members of a group, by id.
 func (c *Coordinator) Members(group string) (all []Member) {
+	if m, found := c.pipelineMember(group); found {
+		return []Member{m}
+	}
 	topics := c.topics.now().topics
 	g := c.enter(group)
 	defer c.unlock(g)

@@ -109,6 +109,10 @@ func (c *Coordinator) asMember(ctx context.Context, by *Commit, offsets []oncelo
 		return err
 	}
 	defer c.unlock(g)
+	if c.hasPipeline(by.Group) {
+		c.logRefusal(by.Client, by.Group, errPipelineCommit)
+		return errPipelineCommit
+	}
 	e := &membership.Commit{
 		MemberID: by.MemberID, InstanceID: by.InstanceID, Generation: by.Generation,
 		Transactional: by.Transactional, KnowsEpochs: by.knowsEpochs(),
@@ -175,6 +179,7 @@ func (c *Coordinator) DeleteOffsets(ctx context.Context, req *kmsg.OffsetDeleteR
 	if code != membership.OK {
 		return nil, nil, refusal.New(int16(code), "the group is a share group, or has members that are no consumers")
 	}
+	inputs := c.pipelineInputs(req.Group)
 	seen := map[oncelog.TopicPartition]bool{}
 	for _, t := range req.Topics {
 		answers := kmsg.NewOffsetDeleteResponseTopic()
@@ -183,7 +188,7 @@ func (c *Coordinator) DeleteOffsets(ctx context.Context, req *kmsg.OffsetDeleteR
 		for _, p := range t.Partitions {
 			tp := oncelog.TopicPartition{Topic: t.Topic, Index: p.Partition}
 			err := cmp.Or(denied, c.checkExists(tp))
-			if err == nil && subscribed(t.Topic) {
+			if err == nil && (subscribed(t.Topic) || slices.Contains(inputs, t.Topic)) {
 				err = errSubscribed
 			}
 			if err == nil && !seen[tp] {
