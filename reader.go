@@ -239,10 +239,13 @@ func (s *Store) newReader(ctx context.Context, o ReaderOptions, share partitionS
 // ReadTopic calls each for all committed records of a topic, in the order of their partitions' offsets. Use it to
 // build a table from a compacted topic, for example in PipelineOptions.Load. The record is valid until each returns.
 //
-// It includes every record that was committed before the call, and may include later ones. A Reader stops at the oldest
-// ongoing transaction, and hides the committed records behind it. So ReadTopic first waits for the transactions that are
-// ongoing in the topic, at worst until they time out. It logs a long wait to Options.Logger, or else to slog.Default.
-// Do not call it while you have a transaction in the topic yourself, as the handler of a pipeline may.
+// It includes every record that was committed before the call, and may include later ones. If compaction removes a record
+// meanwhile, it includes a later one for that key, provided that the call takes less than the topic's TombstoneAge.
+//
+// A Reader stops at the oldest ongoing transaction, and hides the committed records behind it. So ReadTopic first waits
+// for the transactions that are ongoing in the topic, at worst until they time out. It logs a long wait to
+// Options.Logger, or else to slog.Default. Do not call it while you have a transaction in the topic yourself, as the
+// handler of a pipeline may.
 //
 // It returns the first error of each, and the errors of NewReader and Reader.Records. In a read-only store, an ongoing
 // transaction never ends, so it returns ErrReadOnly if there is one.
@@ -261,15 +264,37 @@ func (s *Store) ReadTopic(ctx context.Context, topic string, each func(*Record) 
 			return fmt.Errorf("wait for the ongoing transactions in %s: %w", src.TopicPartition, err)
 		}
 	}
+	// The cleaner may have removed a record in favor of one that was appended after the pass began. That one is below the
+	// last stable offset by now, so the next pass gets it, or finds a gap again.
+	for {
+		hasGaps, err := r.passToEnd(ctx, each)
+		if err != nil || !hasGaps {
+			return err
+		}
+	}
+}
+
+// passToEnd calls each for the records of Records. It reports whether it has passed offsets without a record, other than
+// those before the log start.
+func (r *Reader) passToEnd(ctx context.Context, each func(*Record) error) (hasGaps bool, err error) {
+	passed := func() (offsets int64) { // The sum leaves out markers and aborted records.
+		for _, s := range r.sources {
+			offsets += s.view.Position - s.view.Skipped.Control - s.view.Skipped.Aborted
+		}
+		return offsets
+	}
+	explained := passed()
+	r.onReset = func(e Event) { explained += e.To - e.From }
 	for record, err := range r.Records(ctx) {
 		if err == nil {
 			err = each(record)
 		}
 		if err != nil {
-			return err
+			return false, err
 		}
+		explained++
 	}
-	return nil
+	return passed() > explained, nil
 }
 
 // awaitStable waits until the last stable offset of a log has reached end.
