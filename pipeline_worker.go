@@ -38,8 +38,9 @@ type pipelineWorker struct {
 
 	// Only run uses the rest.
 	record  Record
-	handled int64 // the position after the last record of the present result whose handler has succeeded
-	txn     *Txn  // nil: none is ongoing
+	lent    lentCopy // of record
+	handled int64    // the position after the last record of the present result whose handler has succeeded
+	txn     *Txn     // nil: none is ongoing
 	began   time.Time
 	count   int // of the records in txn
 	// countMax begins at 1, and doubles whenever a transaction reaches it. So a call makes progress even if
@@ -217,10 +218,12 @@ func (w *pipelineWorker) handleSome(s *source) (hasRecord bool, err error) {
 	last := min(w.count+recordsPerClock, w.countMax)
 	for {
 		r.Offset, r.Timestamp, r.Key, r.Value, r.Headers = d.Offset, d.Timestamp, d.Key, d.Value, d.Headers
+		w.lent.lend(r)
 		if err := w.handle(ctx, r, out.current()); err != nil {
 			probe(err)
 			return false, err
 		}
+		w.lent.end()
 		if out.refusal != nil {
 			return false, fmt.Errorf("the handler has returned nil, but a failed Send always ends the pipeline: %w", out.refusal)
 		}

@@ -13,6 +13,7 @@ import (
 	"unsafe"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/lent"
 	"github.com/oncelog/oncelog/internal/store/consumerview"
 	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
@@ -162,6 +163,9 @@ func (o *ReaderOptions) validate() error {
 
 // Record is a record returned by a Reader. It is valid only until the reader reads again, seeks or is closed, and so
 // are its key, value and headers. Clone copies it, and so does Poll unless ReaderOptions.ReuseRecords is set.
+//
+// Under the race detector, the key and value of a record are overwritten as soon as that is allowed, so that even a small
+// test shows a program that keeps them.
 type Record struct {
 	TopicPartition
 	Offset    int64
@@ -362,6 +366,7 @@ func (r *Reader) Next(ctx context.Context) (*Record, error) {
 			if r.guard.overlapped.Load() {
 				return l.record.Clone(), nil
 			}
+			l.lent.lend(&l.record)
 			return &l.record, nil
 		}
 		if err == nil {
@@ -586,10 +591,12 @@ func (r *Reader) yieldRecords(ctx context.Context, mode readMode, yield func(*Re
 			}
 			continue
 		}
+		l.lent.lend(&l.record)
 		r.pause(l)
 		if !yield(&l.record, nil) {
 			return nil
 		}
+		l.lent.end()
 		if !r.resume(l) {
 			return cmp.Or(ctx.Err(), r.refusal())
 		}
@@ -668,10 +675,12 @@ func (r *Reader) scanRecords(ctx context.Context, l *readerLoop, s *source, f *F
 		d := s.view.Record()
 		record.Offset, record.Timestamp, record.Key, record.Value, record.Headers = d.Offset, d.Timestamp, d.Key, d.Value, d.Headers
 		l.unpacked = s.unpacked
+		l.lent.lend(record)
 		r.pause(l)
 		if err := each(record); err != nil {
 			return err
 		}
+		l.lent.end()
 		if !r.resume(l) || drops != r.drops {
 			return errMoved
 		}
@@ -745,6 +754,10 @@ func (p *polls) begin(limit int, reuse bool) *pollResult {
 	}
 	p.newest = (p.newest + 1) % nextLoans
 	result := &p.reused[p.newest]
+	for i := 0; lent.IsChecked && i < len(result.records); i++ {
+		lent.Overwrite(result.records[i].Key)
+		lent.Overwrite(result.records[i].Value)
+	}
 	result.isReused = true
 	result.records = result.records[:0]
 	result.block = result.block[:0]

@@ -127,6 +127,7 @@ func (r *Reader) endLoop(l *readerLoop) {
 // loan is a record that the program may be using, together with the memory that it points to.
 type loan struct {
 	record   Record
+	lent     lentCopy // of record
 	fetched  *Fetched // nil for Scan, which closes its results itself
 	unpacked int64    // see source.unpacked
 }

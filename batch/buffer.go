@@ -6,6 +6,7 @@ import (
 
 	"github.com/valyala/bytebufferpool"
 
+	"github.com/oncelog/oncelog/internal/basics/lent"
 	"github.com/oncelog/oncelog/internal/basics/spill"
 )
 
@@ -49,6 +50,9 @@ const bufferKeepMax = 8 << 20
 func (b buffer) release() {
 	mapped := b.loan.Mapped() != nil
 	b.loan.End()
+	if lent.IsChecked && b.ByteBuffer != nil && !mapped {
+		lent.Overwrite(b.B)
+	}
 	switch {
 	case b.ByteBuffer == nil, mapped:
 	case cap(b.B) <= bufferKeepMax:
