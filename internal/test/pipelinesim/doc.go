@@ -1,16 +1,18 @@
 // Package pipelinesim tests that Store.RunPipeline processes each record exactly once while its commits overlap. It
-// runs the workload of package totals, whose handler keeps state, on a file system in memory.
+// runs on a file system in memory. Even seeds have the workload of package totals, whose handler keeps state. Odd seeds
+// add up two inputs in windows of time, with MoreTopics, Flush and Tick.
 //
 // A history has a few lives of a store, and each life has a few rounds. In a round, a call with a random number of
 // workers runs while transactions add input, and a consumer follows the output. At a random file operation or record,
-// one event strikes: a crash, a failed sync, a full disk, a second call, an error of the handler, the end of the
-// context, or a new input partition. A life ends with a kill or a power loss, and sometimes with Close. Stores with os
+// one event strikes: a crash, a failed sync, a full disk, a second call, an error of the handler, Flush or Tick,
+// the end of the context, or a new input partition. A life ends with a kill or a power loss, and sometimes with Close. Stores with os
 // durability, or with such an input, lose no power.
 //
 // Each call checks the store in its Load, so after every event and before any record is handled again:
 //
 //   - Each committed input record below the group's offset has exactly one output, in order, and no other has any.
-//     The totals are those of these records.
+//     The totals are those of these records. With windows, the sums are those of these records, each window is closed
+//     at most once, and no other record belongs to a closed window.
 //   - No transaction of a former worker is ongoing.
 //   - The output that the consumer has seen at ReadCommitted is still there.
 //   - If a call with StopAtEnd has returned nil, all input from before that call has its output. Often the disk dies

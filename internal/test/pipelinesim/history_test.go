@@ -54,6 +54,7 @@ type history struct {
 	seed uint64
 	rng  *rand.Rand // only for the goroutine of play
 
+	workload      workload
 	options       oncelog.Options
 	topics        totals.Topics
 	survivesPower bool
@@ -136,7 +137,7 @@ func (h *history) play() {
 	}
 	h.live(func(l *life) {
 		ctx := context.Background()
-		h.must((&round{life: l}).call(ctx, oncelog.PipelineOptions{StopAtEnd: true}))
+		h.must((&round{life: l}).call(ctx, oncelog.PipelineOptions{Workers: 1, StopAtEnd: true}))
 		result, err := l.check(ctx)
 		h.must(err)
 		if result.Waiting > 0 {
@@ -149,6 +150,7 @@ func (h *history) play() {
 // configure chooses the store and its topics.
 func (h *history) configure() {
 	const fsync, os = oncelog.DurabilityFsync, oncelog.DurabilityOS
+	h.workload = []workload{totalsWorkload, windowsWorkload}[h.seed%2]
 	h.mem = vfs.NewMem()
 	h.mem.SetTuning(rig.Tuning(h.seed))
 	h.options = oncelog.Options{
@@ -168,13 +170,13 @@ func (h *history) configure() {
 		h.topics.Output = pick(h, fsync, os)
 	}
 	h.survivesPower = h.options.Durability == fsync && h.topics.Input != os
-	h.tracef("direct %t, %v, topics %+v", h.options.Direct, h.options.Durability, h.topics)
+	h.tracef("inputs %q, direct %t, %v, topics %+v", h.workload.inputs, h.options.Direct, h.options.Durability, h.topics)
 }
 
 // check compares the store with the naive model and with its promises.
 func (l *life) check(ctx context.Context) (totals.Result, error) {
 	promised := l.promises()
-	result, err := totals.Check(ctx, l.store)
+	result, err := l.workload.check(ctx, l.store)
 	if err != nil {
 		return result, err
 	}

@@ -81,7 +81,7 @@ func (h *history) live(work func(*life)) {
 		l.goroutines.Wait()
 		_ = l.store.Close(context.Background()) // It only waits for the first Close.
 	}()
-	h.must(h.topics.Create(ctx, l.store))
+	h.must(h.workload.create(ctx, l.store, h.topics))
 	h.must(l.feed(1, 20))
 	l.goroutines.Go(l.consume)
 
@@ -145,7 +145,7 @@ func (l *life) feed(transactions, recordsMax int) error {
 	defer feeder.Close(l.ctx) // After an error, the next feeder ends the transaction.
 	for range transactions {
 		n, commit := 1+rand.IntN(recordsMax), rand.IntN(4) > 0
-		if err := totals.Feed(l.ctx, feeder, n, commit); err != nil {
+		if err := l.workload.feed(l.ctx, feeder, n, commit); err != nil {
 			return err
 		}
 		if commit {

@@ -130,7 +130,7 @@ func (l *life) playRound(e event) {
 	}
 	select {
 	case <-l.damaged:
-	case <-time.After(quietTime):
+	case <-time.After(l.workload.quietTime):
 		r.operationsLeft.Store(-1)
 		r.recordsLeft.Store(-1)
 		synctest.Wait()
@@ -152,11 +152,8 @@ func (l *life) playRound(e event) {
 	}
 }
 
-// Simulated times.
-const (
-	quietTime = 200 * time.Millisecond // in which a pipeline finishes its input
-	spaceTime = 5 * time.Second        // in which a full disk gets space again, and the store notices that
-)
+// spaceTime is the simulated time in which a full disk gets space again, and the store notices that.
+const spaceTime = 5 * time.Second
 
 func (l *life) pipelineOptions() oncelog.PipelineOptions {
 	return oncelog.PipelineOptions{
@@ -166,16 +163,27 @@ func (l *life) pipelineOptions() oncelog.PipelineOptions {
 }
 
 func (r *round) addPartition() {
-	t, err := r.store.Topic(totals.InputTopic)
-	if err == nil && len(t.Partitions) < totals.PartitionsMax {
-		err = r.store.AddPartitions(r.ctx, totals.InputTopic, len(t.Partitions)+1)
+	for _, name := range r.workload.inputs {
+		t, err := r.store.Topic(name)
+		if err == nil && len(t.Partitions) < totals.PartitionsMax {
+			err = r.store.AddPartitions(r.ctx, name, len(t.Partitions)+1)
+		}
+		r.expect("AddPartitions", err)
 	}
-	r.expect("AddPartitions", err)
 }
 
 // call calls RunPipeline with a handler of its own.
 func (r *round) call(ctx context.Context, o oncelog.PipelineOptions) error {
-	var handler totals.Handler
+	handler := r.workload.newHandler(&o)
+	if flush, tick := o.Flush, o.Tick; flush != nil {
+		o.Flush = func(ctx context.Context, worker int, out *oncelog.Output) error {
+			return r.disturb(ctx, func() error { return flush(ctx, worker, out) })
+		}
+		o.Tick = func(ctx context.Context, worker int, caughtUp time.Time, out *oncelog.Output) error {
+			r.count("ticks", 1)
+			return r.disturb(ctx, func() error { return tick(ctx, worker, caughtUp, out) })
+		}
+	}
 	var ends [totals.PartitionsMax]int64 // for noteOverlap; each belongs to one worker
 	o.Group = totals.Group
 	o.Topic = totals.InputTopic
@@ -191,21 +199,7 @@ func (r *round) call(ctx context.Context, o oncelog.PipelineOptions) error {
 	r.tracef("a call begins: %d workers, StopAtEnd %t, %v", o.Workers, o.StopAtEnd, o.Compression)
 	err := r.store.RunPipeline(ctx, o, func(ctx context.Context, record *oncelog.Record, out *oncelog.Output) error {
 		r.noteOverlap(record.Index, &ends[record.Index])
-		r.step(&r.recordsLeft)
-		if r.isDead.Load() { // A dead process does not reach its commit.
-			<-ctx.Done()
-		}
-		if rand.IntN(16) == 0 {
-			time.Sleep(rand.N(8 * time.Millisecond))
-		}
-		fails := r.failsHandler.Swap(false)
-		if fails && rand.IntN(2) == 0 {
-			return errHandler
-		}
-		if err := handler.Handle(ctx, record, out); err != nil || !fails {
-			return r.noteBroken(err)
-		}
-		return errHandler
+		return r.disturb(ctx, func() error { return handler.Handle(ctx, record, out) })
 	})
 	if err == nil && o.StopAtEnd {
 		if r.event == crashAtEnd {
@@ -216,6 +210,26 @@ func (r *round) call(ctx context.Context, o oncelog.PipelineOptions) error {
 	}
 	r.tracef("the call with %d workers returns %v", o.Workers, err)
 	return err
+}
+
+// disturb calls the handler, Flush or Tick. The event may strike first, and the call may be slow, or fail before or after
+// its work.
+func (r *round) disturb(ctx context.Context, work func() error) error {
+	r.step(&r.recordsLeft)
+	if r.isDead.Load() { // A dead process does not reach its commit.
+		<-ctx.Done()
+	}
+	if rand.IntN(16) == 0 {
+		time.Sleep(rand.N(8 * time.Millisecond))
+	}
+	fails := r.failsHandler.Swap(false)
+	if fails && rand.IntN(2) == 0 {
+		return errHandler
+	}
+	if err := work(); err != nil || !fails {
+		return r.noteBroken(err)
+	}
+	return errHandler
 }
 
 // noteBroken records the violation that err reports, if any, because RunPipeline may return another error first.
@@ -249,6 +263,7 @@ func (r *round) judge(o oncelog.PipelineOptions, err error) {
 	case hasStruck && r.event == stop && o.StopAtEnd && errors.Is(err, context.Canceled):
 	case hasStruck && r.event == handlerError && errors.Is(err, errHandler):
 	case hasStruck && r.event == secondCall && errors.Is(err, txn.ErrProducerFenced):
+	case hasStruck && r.event == newPartition && errors.Is(err, oncelog.ErrInvalidOptions): // Only one input had it yet.
 	case err != nil && !r.isDamaged():
 		r.failf("RunPipeline has failed without a reason: %v", err)
 	}

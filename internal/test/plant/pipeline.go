@@ -6,7 +6,13 @@ const (
 	PipelineEndsEarly Bug = "pipeline returns before its commits are durable"
 	// WorkersUnfenced: the workers of a former call with more workers keep their ongoing transactions.
 	WorkersUnfenced Bug = "surplus workers not fenced"
+	// FlushAfterFailure: after a failed handler, Flush sends what that handler has collected, without its offset.
+	FlushAfterFailure Bug = "Flush commits the work of a failed handler"
+	// TickPassesOngoing: Tick does not wait for the ongoing transactions in the input.
+	TickPassesOngoing Bug = "Tick is ahead of ongoing transactions"
+	// MoreTopicsUnfollowed: a running pipeline does not read the partitions that are added to its further inputs.
+	MoreTopicsUnfollowed Bug = "added partitions of MoreTopics are not read"
 )
 
 // Pipelines lists these bugs.
-var Pipelines = []Bug{PipelineEndsEarly, WorkersUnfenced}
+var Pipelines = []Bug{PipelineEndsEarly, WorkersUnfenced, FlushAfterFailure, TickPassesOngoing, MoreTopicsUnfollowed}

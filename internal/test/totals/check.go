@@ -27,32 +27,36 @@ func Check(ctx context.Context, s *oncelog.Store) (Result, error) {
 	return result, cmp.Or(ctx.Err(), err)
 }
 
-func check(ctx context.Context, s *oncelog.Store) (result Result, err error) {
+// CommittedOffsets returns the offsets of the group, or ErrBroken if a worker has an ongoing transaction.
+func CommittedOffsets(ctx context.Context, s *oncelog.Store) (map[oncelog.TopicPartition]int64, error) {
 	for _, d := range s.Transactions().List(txn.Filter{States: []txn.State{txn.Ongoing}}) {
 		if strings.HasPrefix(d.TransactionalID, "oncelog-pipeline-") {
-			return result, brokenf("the transaction of %s is still ongoing", d.TransactionalID)
+			return nil, brokenf("the transaction of %s is still ongoing", d.TransactionalID)
 		}
+	}
+	committed, err := s.Groups().FetchAll(ctx, nil, Group, true)
+	offsets := map[oncelog.TopicPartition]int64{}
+	for _, c := range committed {
+		err = cmp.Or(err, c.Err)
+		offsets[c.Partition] = c.Offset
+	}
+	return offsets, err
+}
+
+func check(ctx context.Context, s *oncelog.Store) (result Result, err error) {
+	offsets, err := CommittedOffsets(ctx, s)
+	if err != nil {
+		return result, err
 	}
 	totals, err := readTotals(ctx, s)
 	if err != nil {
 		return result, err
 	}
-	committed, err := s.Groups().FetchAll(ctx, nil, Group, true)
-	if err != nil {
-		return result, err
-	}
-	var offsets [PartitionsMax]int64
-	for _, c := range committed {
-		if c.Err != nil {
-			return result, c.Err
-		}
-		offsets[c.Partition.Index] = c.Offset
-	}
 
 	wantTotals := map[string]int{}
 	err = s.ReadTopic(ctx, InputTopic, func(r *oncelog.Record) error {
 		in, err := parseInput(r)
-		if r.Offset >= offsets[r.Index] {
+		if r.Offset >= offsets[r.TopicPartition] {
 			result.Waiting++
 			return err
 		}
@@ -74,7 +78,7 @@ func check(ctx context.Context, s *oncelog.Store) (result Result, err error) {
 			return result, err
 		}
 		if !slices.Equal(lines, want) {
-			return result, brokenf("partition %d is committed up to offset %d, and its output is\n%q, want\n%q", partition, offsets[partition], lines, want)
+			return result, brokenf("at the offsets %v, the output of partition %d is\n%q, want\n%q", offsets, partition, lines, want)
 		}
 	}
 	if !maps.Equal(totals, wantTotals) {
