@@ -415,7 +415,7 @@ func Example_exactlyOnce() {
 				if err != nil {
 					return err
 				}
-				bill := oncelog.Message{Key: order.Key, Value: append([]byte("bill for "), order.Value...)}
+				bill := oncelog.Message{Value: fmt.Appendf(nil, "bill for %.100s", order.Value)}
 				if _, err := tx.Send(ctx, "bills", bill); err != nil {
 					return err
 				}
@@ -634,7 +634,8 @@ func Example_table() {
 	store, err := oncelog.Open("data", oncelog.Options{FS: oncelog.NewMemFS()})
 	check(err)
 	defer store.Close(ctx)
-	check(store.CreateTopic(ctx, "prices", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
+	// Without CompactionLagMax, a start could have to read the changes of a whole week.
+	check(store.CreateTopic(ctx, "prices", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, CompactionLagMax: time.Hour}))
 	producer, err := store.NewProducer(ctx, oncelog.ProducerOptions{})
 	check(err)
 	set := func(key string, value []byte) {
@@ -703,7 +704,7 @@ func ExampleTxn_Accept() {
 			defer producer.Close(ctx)
 			order := must(queue.Receive(ctx)) // a real worker does this in a loop
 			check(producer.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error {
-				_, err := tx.Send(ctx, "bills", oncelog.Message{Value: append([]byte("bill for "), order.Value...)})
+				_, err := tx.Send(ctx, "bills", oncelog.Message{Value: fmt.Appendf(nil, "bill for %.100s", order.Value)})
 				return errors.Join(err, tx.Accept(ctx, order))
 			}))
 		})
@@ -763,7 +764,7 @@ func ExampleStore_RunPool() {
 			if string(order.Value) == "pears" && order.Count == 1 {
 				return oncelog.RetryAfter(10*time.Millisecond, errors.New("the price is not known yet"))
 			}
-			_, err := tx.Send(ctx, "bills", oncelog.Message{Value: fmt.Appendf(nil, "bill for %s, attempt %d", order.Value, order.Count)})
+			_, err := tx.Send(ctx, "bills", oncelog.Message{Value: fmt.Appendf(nil, "bill for %.100s, attempt %d", order.Value, order.Count)})
 			return err
 		}))
 	})

@@ -16,9 +16,9 @@ import (
 func TestLibraryTutorial(t *testing.T) {
 	sample.Slow(t)
 	const page = "docs/getting-started/library.md"
-	const loopHead = "package main\n\nimport (\n\t\"context\"\n\n\t\"github.com/oncelog/oncelog\"\n)\n\n"
+	const loopHead = "package main\n\nimport (\n\t\"context\"\n\t\"fmt\"\n\n\t\"github.com/oncelog/oncelog\"\n)\n\n"
 	dir := t.TempDir()
-	loop := saveGoBlock(t, pipelineGuide, 2, loopHead, filepath.Join(dir, "loop.go"))
+	loop := saveGoBlock(t, pipelineGuide, 4, loopHead, filepath.Join(dir, "loop.go"))
 	runPage(t, page, filepath.Join(dir, "billing"), 3, loop)
 }
 
@@ -48,14 +48,16 @@ func TestProfileGuide(t *testing.T) {
 	build(t, filepath.Join(dir, "program"), main, profiles)
 }
 
-// TestPipelineGuide checks that the guide shows the code of the example with state.
+// TestPipelineGuide checks that the guide shows the code of the examples, in all blocks but its first and last.
 func TestPipelineGuide(t *testing.T) {
 	example, err := os.ReadFile("example_pipeline_test.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if block := goBlock(t, pipelineGuide, 1); !strings.Contains(string(example), block) {
-		t.Errorf("example_pipeline_test.go lacks this code of %s:\n%s", pipelineGuide, block)
+	for nth := 1; nth <= 3; nth++ {
+		if block := goBlock(t, pipelineGuide, nth); !strings.Contains(string(example), block) {
+			t.Errorf("example_pipeline_test.go lacks this code of %s:\n%s", pipelineGuide, block)
+		}
 	}
 }
 

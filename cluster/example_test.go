@@ -14,7 +14,7 @@ import (
 func billing(ctx context.Context, store *oncelog.Store) error {
 	return store.RunPipeline(ctx, oncelog.PipelineOptions{Group: "billing", Topic: "orders"},
 		func(ctx context.Context, order *oncelog.Record, out *oncelog.Output) error {
-			return out.Send("bills", oncelog.Message{Key: order.Key, Value: order.Value})
+			return out.Send("bills", oncelog.Message{Value: fmt.Appendf(nil, "bill for %.100s", order.Value)})
 		})
 }
 
@@ -54,7 +54,7 @@ func ExampleNode_Lead() {
 		fmt.Println("a node has failed:", err)
 	}
 	stop()
-	// Output: [apples pears plums]
+	// Output: [bill for apples bill for pears bill for plums]
 }
 
 // shop returns a file system with a plain store that has orders, and no bills yet.

@@ -52,7 +52,9 @@ func run(ctx context.Context, args []string) (err error) {
 
 // lead serves the requests of all nodes for one term.
 func lead(ctx context.Context, store *oncelog.Store, front *cluster.Forwarder) (err error) {
-	err = store.CreateTopic(ctx, "kv", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact})
+	// A new leader reads the changes of the last hour, and the cleaner leaves it ten minutes for that.
+	config := oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, CompactionLagMin: 10 * time.Minute, CompactionLagMax: time.Hour}
+	err = store.CreateTopic(ctx, "kv", config)
 	if err != nil && !errors.Is(err, oncelog.ErrTopicExists) {
 		return err
 	}
