@@ -36,7 +36,8 @@ type Options struct {
 	// buffer, and appends wait while it is full. The default is 64 MiB.
 	MemoryBytes int64
 	// JournalBytes is the size of the commit journal. The first append that needs the journal
-	// creates it, and a clean Close removes it. The default is 64 MiB.
+	// creates it, and a clean Close removes it. While it is full, flushes wait until a checkpoint
+	// has freed half of it. The default is 64 MiB.
 	JournalBytes int64
 	// ParallelJournal turns on or off the journal's path for many cores, which writes a backlog in
 	// parallel pieces and wakes the appenders in parallel. Both paths give the same guarantees. By
@@ -56,9 +57,9 @@ type Options struct {
 	// MappedBytes limits how much of the segments is memory-mapped at a time. Reader.Scan and
 	// fetches with InPlace map segments read-only, in windows of 16 MiB that each take 32 MiB of
 	// address space. The mapped pages belong to the page cache, but they count as resident memory of
-	// the process. A writable store unmaps a window that has been idle for 20 s. At the limit,
-	// further reads copy their data. The default is 4 GiB, or 256 MiB on 32-bit systems, and at most
-	// 256 GiB are used.
+	// the process. A writable store unmaps a window that has been idle for 20 s. At the limit, a
+	// read of 256 KiB or more replaces the least recently used window, and smaller reads copy their
+	// data. The default is 4 GiB, or 256 MiB on 32-bit systems, and at most 256 GiB are used.
 	MappedBytes int64
 	// Pread disables the mapping of segments, so that all reads copy their data. That is faster on
 	// some older kernels.

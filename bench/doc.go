@@ -30,4 +30,120 @@
 // # Concurrency
 //
 // Call Run and Suite one at a time: concurrent runs would disturb each other's figures.
+//
+// # The pipeline
+//
+// "oncelog bench pipeline" copies a topic in two ways, in alternating rounds: with a loop of Poll, Send and commit, and
+// with Store.RunPipeline. The report ends with the multiple, which is the median of the rounds' ratios.
+//
+// Each way has its own reference program. That of RunPipeline repeats each round without a store, with the same workers
+// and the same average size of a transaction. It writes in the background, and waits only when four commits are not
+// flushed yet.
+//
+// RunPipeline chooses the size of its transactions, so --batch sets only the batches of its input. --writers sets its
+// workers. Its time includes the start and the end of each call, so keep --bytes at 128 MiB or more. It reads an input
+// of up to 128 MiB, whereas the loop reads the same 32 MiB again and again. Latencies, the figures of each second and
+// the table of a series are those of the loop only.
+//
+//	Row in -o json                        Row in the suite             Compares
+//	pipeline/raw-pipeline                 loop/os, loop/fsync          The loop with its reference
+//	pipeline/run/raw-overlapped-pipeline  loop/run/os, loop/run/fsync  RunPipeline with its reference
+//	pipeline/run/multiple                                              RunPipeline with the loop
+//
+// In a clone, this command gives both ways the same input. It also measures keys, a slow disk, three nodes, and the
+// latency of a chain:
+//
+//	make bench PKG=./internal/test/pipeline BENCH='Burst|Chain' BENCHTIME=9x
+//
+// # Other benchmarks
+//
+// Run these from the root of a clone, and replace DIR with the absolute path of a directory on the disk to measure. The
+// comparisons with Kafka need Java and Maven, and the one with an outbox needs PostgreSQL.
+//
+// The library, compared with eight other logs and queues for Go:
+//
+//	make bench-peers DIR=DIR
+//
+// One log as the store of hashicorp/raft, compared with raft-wal:
+//
+//	make bench-raft DIR=DIR
+//
+// Appends with os durability for a minute, and their longest stall:
+//
+//	go run -C bench/peers ./stalls -dir DIR
+//
+// The latency of appends while 2 GiB are freed, and during checkpoints of 1,000 partitions:
+//
+//	TMPDIR=DIR go test -run '^$' -bench . -benchtime 1x ./internal/test/stalls
+//
+// The library on a modelled NVMe server with 32 cores:
+//
+//	make bench-model
+//
+// Resource use and the growth with the cores, among the suite's other rows:
+//
+//	make bench-suite DIR=DIR FORMAT=text
+//
+// A worker pool, compared with loops of Receive and Transact:
+//
+//	TMPDIR=DIR go test -run '^$' -bench 'Pool$' -benchtime 15x ./internal/test/store
+//
+// A queue that drains a simulated bucket, compared with a Reader:
+//
+//	go test -run '^$' -bench Queue_Bucket -benchtime 3x ./internal/test/store
+//
+// Two-phase commit, compared with an outbox table:
+//
+//	go run -C internal/test/databases ./outbox -dir DIR
+//
+// Tiered storage, compared with the AWS SDK's client alone:
+//
+//	make bench-tier DIR=DIR
+//
+// The broker, compared with Apache Kafka, in about an hour:
+//
+//	make bench-kafka DIR=DIR
+//
+// Share groups, compared with Kafka's:
+//
+//	KAFKA_VERSION=4.4.0 go run -C bench/peers ./brokers -dir DIR -without default,kfake -only queue -warm 90s
+//
+// Compaction, compared with Kafka's:
+//
+//	go run -C bench/peers ./brokers -dir DIR -without fsync,synced,default,kfake -only compaction -rounds 1
+//
+// A client that ignores its quota, and the latency of another client meanwhile:
+//
+//	go run -C bench/peers ./brokers -dir DIR -without os,kafka,kfake -only quota
+//
+// Two builds of the broker, three nodes, TLS, or default clients:
+//
+//	go run -C bench/peers ./brokers -help
+//
+// On Linux, the latency of a producer while 600 consumers are idle, and the broker's processor time for a consumer of
+// 1,000 partitions:
+//
+//	go test -run '^$' -bench Idle_ -benchtime 3s ./broker
+//
+// Three nodes with limited links and disks, on Linux as root:
+//
+//	make bench-cluster
+//
+// The help or the package comment of each program describes its method. Keep these limits in mind when you read the
+// results:
+//
+//   - The model of a server was never compared with a real server. It runs the library in virtual time, in which locks
+//     and most of the engine's code cost nothing, so its rates are upper bounds.
+//   - Tiered storage was never measured on Amazon S3. The benchmark starts SeaweedFS, which shares the cores and the
+//     disk with the store. The SDK's client verifies nothing that it downloads, whereas oncelog does. The figure for
+//     memory varies, because it includes a part of the bucket's listing that the store holds only briefly.
+//   - Appends for a minute can outrun the disk, and are then throttled. The flag -rate 250 limits both writers to 250
+//     MB/s instead. The longest stall varies widely between runs.
+//   - The outbox's relay runs in the same process, and would repeat events after a crash. PostgreSQL has its default
+//     settings, and shares the disk with the store. The writers never pause, so with many writers the latency includes
+//     the wait for a processor.
+//   - Kafka's JVM needs minutes to compile its code. If the report shows that it was still compiling, raise -warm. For
+//     equal durability, compare fsync with the synced Kafka, and os with the tuned one. That also holds for the
+//     acknowledgements of share groups.
+//   - A client's share of its quota is measured only once.
 package bench

@@ -83,5 +83,21 @@ package broker
 // In a cluster, it adds one that follows the node's role, one that renews the lease, one that frees stuck producers for
 // up to ten seconds after an election, and one that ends overdue requests without ever touching the store.
 //
+// # Limits of stored state
+//
+// A request gets INVALID_CONFIG if it would exceed one of these sizes, and INVALID_REQUEST in the case of quotas:
+//
+//	one configuration value           32,767 bytes
+//	all topics with configurations    64 MiB, or less with a memory limit or oncelog.partitions.max. Any topic may
+//	                                  have 1 KiB. Each change rewrites the manifest, with about 120 bytes a topic.
+//	all users and ACLs                8 MiB
+//	all configurations of groups      1 MiB, about 15,000 groups
+//	all quotas                        2 MiB, about 20,000 entities
+//
+// A transaction may have about 200,000 partitions. Beyond that, it gets TRANSACTION_ABORTABLE, which is
+// txn.ErrTooManyPartitions in the library.
+//
+// # Reasons
+//
 // doc_io.go has the reasons for the way in which the broker reads, writes and forwards, and package quota has those for
 // the quotas.

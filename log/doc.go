@@ -143,6 +143,16 @@ package log
 // Where a log ends is decided in internal/partition/logscan, for Load, Verify and PlanRepair alike. This package builds
 // its state in memory from that plan, and applies it to the files. doc_recovery.go has the rules.
 //
+// # Limits
+//
+//   - When active segments use half of the limit on open files, the least recently used file is synced and closed until
+//     its next use.
+//   - The search for a readable batch after damage ends after 64 MiB or 4,096 candidate positions, and ReadableFrom is
+//     then −1.
+//   - An index is full at 10 MiB, and the next append then starts a new segment. An oversized index is rebuilt.
+//   - Open fails if a manifest or a checkpoint file exceeds 64 MiB.
+//   - A producer snapshot is ignored if it exceeds 1 GiB, or 23 million producers.
+//
 // # A write-ahead log has calls of its own
 //
 // Truncate promises never to remove what readers may have seen, and a Raft log must do exactly that. Rewind is

@@ -16,7 +16,8 @@
 // which have 20 decimal digits. record.go describes the records of the state topic.
 //
 // A history writes only below its own name. It deletes only there, and below the names of its ancestors that have no
-// claim. It never deletes a segment that another claim holds.
+// claim. An orphan is an object that no store refers to, such as one from an interrupted upload. A history never
+// deletes a segment that another claim holds.
 //
 // # How a store gets a history of its own
 //
@@ -46,6 +47,15 @@
 // A restore's hold of its point lapses, because an abandoned restore must not keep removed records for ever, and a
 // restore that loses the hold only has to start again. Its hold of segments never lapses, because its directory may be
 // complete.
+//
+// # Limits
+//
+// The cache of package fetcher is in addition to the broker's request memory. When it is full, cached records are
+// dropped, and reads wait. A read that exceeds its timeout gets KAFKA_STORAGE_ERROR, which clients retry, and a
+// ListOffsets that waits too long for the bucket gets REQUEST_TIMED_OUT. Package manager limits the concurrent uploads
+// (uploadsMax) and the segments that are read back at once (checksMax), and further segments wait. Each of the latter
+// takes a sixteenth of the cache's size, at most 8 MiB, and at least one batch. Package s3bucket limits the length of a
+// prefix, and fails a request that makes no progress, which is then repeated.
 //
 // # Why segments move to the bucket
 //

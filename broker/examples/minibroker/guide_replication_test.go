@@ -15,7 +15,42 @@ import (
 	"github.com/oncelog/oncelog/log"
 )
 
-// This file has the guide's code for replication, and its tests.
+// This file shows how to replicate single logs as Kafka does, and tests that code. You supply the network, and an
+// election that chooses a replica with all committed records.
+//
+//  1. Open each replica with log.Open(dir, log.Options{Replicated: true}). Consumers then see only the records below
+//     the high watermark that you set. Keep the default durability, because replicate commits only what is on the
+//     disks.
+//  2. After each election, call BeginEpoch on the leader with a higher epoch than any before. A log does not know its
+//     role, so stop the appends to a former leader yourself, and cancel those that wait.
+//  3. Copy the functions follow, replicate and startOver from this file, and replace their calls of leader with your
+//     requests. Call follow whenever a follower connects, to remove the records that the leader does not have. Then
+//     call replicate in a loop.
+//  4. Call Await after an append, and acknowledge it only then. Append waits only for the leader's own disk.
+//
+// With more followers, the high watermark is the lowest durable offset of the replicas that are in sync. It must lie
+// between two batches, because readers get a batch only when all of it is committed. After a crash it can be lower than
+// before, until you advance it again.
+//
+// If you remove the call of Sync from replicate, or use DurabilityOS, a leader can lose records that a follower has.
+// Begin a new epoch after each restart of the leader then, even without an election. Otherwise other records get the
+// same offsets and the same epoch, and follow cannot distinguish them.
+//
+// A deletion survives a failover only when every replica has repeated it. After a deletion, a follower may be unable to
+// continue. These errors show that:
+//
+//   - follow returns errStartOver if the leader has deleted the records to compare with.
+//   - replicate returns ErrOffsetOutOfRange or ErrUnexpectedOffset if the leader has deleted the records that the
+//     follower needs next.
+//   - After follow, replicate returns ErrStaleLeaderEpoch if the follower has deleted all its records, and has kept a
+//     newer epoch than the leader's next batch has.
+//
+// The method catchUp shows how to test for them. Call startOver then, which empties the follower and makes it begin
+// with the leader's first batch. Continue with replicate.
+//
+// The follower loses its records at once, so do not elect it until it has caught up. After a crash, begin with follow
+// as usual. The log no longer knows the producers of deleted batches, so as a leader it would store a retry of such a
+// batch again.
 
 var errStartOver = errors.New("the leader has deleted the records to compare with")
 

@@ -20,6 +20,17 @@ import (
 
 // This file has the guide's code for producer ids, another protocol and metrics, and its tests.
 
+// Append accepts non-transactional batches with ids that the coordinator has not assigned, such as those that you
+// mirror from another broker. But a partition recognizes duplicates by id, epoch and sequence numbers alone. If a local
+// client already has that id, the batch of either producer can be reported as a Duplicate and not be stored. Kafka
+// clients and your own appends do not notice this, so give mirrored producers local ids, as mirror does.
+//
+// To recognize retries after a restart, store the map too. Do not mirror transactions into a store. Append refuses
+// their batches, and startup can abort those that were copied in another way.
+//
+// If a mirrored batch takes the id of a local transactional producer anyway, run its transaction again, and restart the
+// producer if it is a Kafka client.
+
 // mirror appends a batch from another broker. ids maps that broker's producer ids to local ones.
 func mirror(ctx context.Context, store *oncelog.Store, ids map[int64]int64, tp oncelog.TopicPartition, b batch.Batch) error {
 	if from := b.Producer(); from.ID >= 0 {

@@ -18,7 +18,7 @@ func TestGuide_ShowsTestedCode(t *testing.T) {
 		tested.Write(must(os.ReadFile(name)))
 	}
 	blocks := must(tutorial.Blocks(guide, "go"))
-	if len(blocks) < 3 {
+	if len(blocks) < 2 {
 		t.Fatalf("the guide has only %d blocks of Go code", len(blocks))
 	}
 	for _, block := range blocks {

@@ -1,4 +1,8 @@
 // Package clientlog writes log lines about clients at a bounded rate, so that clients cannot fill the disk.
+//
+// Each kind of change has the changeRate. Denied requests, failed authentication and closed connections have the
+// warningRate, and one user's repeated denied action or offset commit has the subjectRate. The next line counts the
+// lines that were left out in omitted_before.
 package clientlog
 
 import (

@@ -7,6 +7,14 @@
 // client is throttled until its debt is repaid. It therefore gets its quota with requests of any size and any number of
 // connections, as long as its debt of bytes stays below [DebtMax]. What exceeds that is not charged.
 //
+// # Limits
+//
+// Under a default quota, a Meter tracks up to accountsMax users, client ids and addresses each, and clientIDsMax ids
+// for one user. Further ones share one quota. A user or client id counts once for each kind of quota that applies to
+// it. It is forgotten after an idle hour, or after 10 idle seconds if there is no room. Entities that a quota names are
+// always tracked. Only the throttledsMax clients with the longest delays get metrics of their own, and those that are
+// not tracked share one series with others="true".
+//
 // # Why a credit
 //
 // Kafka measures a client's rate over eleven windows of one second, and throttles the client while that rate exceeds
@@ -22,7 +30,10 @@
 // client begins with 1 second of bytes and of request time. The quota.window.* properties set these sizes.
 //
 // A throttled connection does not delay a shutdown. If throttle times reach minutes, the broker closes connections, so
-// that the client can neither escape by connecting again nor lock other clients out.
+// that the client can neither escape by connecting again nor lock other clients out. If a producer connects again while
+// more than 4 minutes of its throttle time are left, the broker closes the new connection after 5 s without reading its
+// Produce request, and the client retries. A request with acks=0 waits instead. At most half of max.connections stay
+// throttled for more than 5 s. Further ones are closed after 5 s, with their next requests unread.
 //
 // # Fetches wait in a line
 //

@@ -1,9 +1,9 @@
 // Package node is one node of a cluster: a store whose journal is a Raft log.
 //
-// What a leading store acknowledges is on the disks of a majority. The node founds or joins the
-// cluster, replaces a wiped directory, heals damage from its peers and refuses wrong setups by
-// itself. Consensus is go.etcd.io/raft/v3; connections are left to a protocol.Transport, and the meaning
-// of entries to package replica.
+// What a leading store acknowledges is on the disks of a majority. The node founds or joins the cluster, replaces a
+// wiped directory, heals damage from its peers and refuses wrong setups by itself. Founding is the first formation of a
+// cluster from its nodes. Healing replaces damaged data with intact data from another node. Consensus is
+// go.etcd.io/raft/v3; connections are left to a protocol.Transport, and the meaning of entries to package replica.
 //
 // A node has three tasks, and one more for each stream and for each write in flight on a slow disk:
 //

@@ -29,4 +29,8 @@
 //
 // Pruning is delayed by a decision that is still being completed, and by pending offsets, because a copied offset would
 // be the later record and would undo the commit. Partitions with records that name no group are not pruned.
+//
+// A small transaction adds about 600 bytes to __transaction_state, and 200 bytes to __consumer_offsets if it has
+// offsets. A partition of these topics is pruned within 10 s once it exceeds 60,000 records or 32 MiB, and is also
+// eight times as large as its current state.
 package statetopic

@@ -219,6 +219,25 @@ func TestDocuments_Commands(t *testing.T) {
 	}
 }
 
+// TestDocuments_BenchmarkCommands checks the commands that the comment of package bench lists.
+func TestDocuments_BenchmarkCommands(t *testing.T) {
+	const name = "bench/doc.go"
+	checked := 0
+	for line := range strings.Lines(filesBelow(t, name)[name]) {
+		command, isCode := strings.CutPrefix(strings.TrimSpace(line), "//\t")
+		if !isCode || !toolPattern.MatchString(command) {
+			continue
+		}
+		checked++
+		if err := checkCommandLine(command); err != nil {
+			t.Errorf("%s: %s: %v", name, command, err)
+		}
+	}
+	if checked == 0 {
+		t.Errorf("%s lists no commands", name)
+	}
+}
+
 // TestDocuments_NamedPages checks the pages that help texts, comments, alerts and manifests name.
 func TestDocuments_NamedPages(t *testing.T) {
 	files := filesBelow(t, "cmd/oncelog/deploy")

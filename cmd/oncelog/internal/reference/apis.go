@@ -16,15 +16,16 @@ func KafkaAPIs(single, node *kmsg.ApiVersionsResponse) string {
 		"Some APIs exist only so that tools get a clear answer: see the [missing features](compatibility.md#missing-features).")
 	var rows [][]string
 	for _, a := range node.ApiKeys {
-		versions, where := fmt.Sprintf("%d to %d", a.MinVersion, a.MaxVersion), "every broker"
+		name := kmsg.NameForKey(a.ApiKey)
+		versions := fmt.Sprintf("%d to %d", a.MinVersion, a.MaxVersion)
 		if a.MinVersion == a.MaxVersion {
 			versions = strconv.Itoa(int(a.MinVersion))
 		}
 		if !slices.ContainsFunc(single.ApiKeys, func(b kmsg.ApiVersionsResponseApiKey) bool { return b.ApiKey == a.ApiKey }) {
-			where = "cluster nodes"
+			name += " (cluster nodes only)"
 		}
-		rows = append(rows, []string{kmsg.NameForKey(a.ApiKey), strconv.Itoa(int(a.ApiKey)), versions, where})
+		rows = append(rows, []string{name, strconv.Itoa(int(a.ApiKey)), versions})
 	}
-	p.table([]string{"API", "Key", "Versions", "Offered by"}, rows, 4)
+	p.table([]string{"API", "Key", "Versions"}, rows, 3)
 	return p.String()
 }

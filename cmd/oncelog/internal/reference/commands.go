@@ -10,17 +10,12 @@ import (
 // directoryArgument matches the usage line of a command that takes a log directory.
 var directoryArgument = regexp.MustCompile(`\bDIR\b`)
 
-// Commands returns the page that lists the commands below root. Their help is not copied into it.
+// Commands returns the page on what the commands below root have in common. Their help is not copied into it.
 func Commands(root *cobra.Command) string {
 	p := newPage("Commands", "the commands of cmd/oncelog")
-	p.text("This page lists the commands of `oncelog`. " +
+	p.text("This page has what the commands of `oncelog` have in common. `oncelog --help` lists them. " +
 		"The help of each command, such as `oncelog serve --help`, has its subcommands, its flags and examples. " +
 		"Most commands print JSON with `-o json`; `serve`, `version` and `completion` do not.")
-	var rows [][]string
-	for _, cmd := range subcommandsOf(root) {
-		rows = append(rows, []string{code(cmd.Name()), cmd.Short})
-	}
-	p.table([]string{"Command", "Summary"}, rows, 2)
 
 	p.text("## Exit status")
 	p.text("Unless its help states otherwise, a command exits with 0 for success, 1 if it has found damage, and 2 for any other error or wrong usage.")

@@ -14,7 +14,7 @@ func addCommand(parent *cobra.Command, use, short string) *cobra.Command {
 	return cmd
 }
 
-func TestCommands_ListsCommandsWithoutTheirHelp(t *testing.T) {
+func TestCommands_ListsDirectoryCommandsWithoutTheirHelp(t *testing.T) {
 	root := &cobra.Command{Use: "oncelog"}
 	group := addCommand(root, "group", "Show groups")
 	addCommand(group, "delete GROUP", "Delete a group")
@@ -23,13 +23,9 @@ func TestCommands_ListsCommandsWithoutTheirHelp(t *testing.T) {
 	addCommand(root, "verify DIR", "Check for damage")
 
 	page := Commands(root)
-	for _, want := range []string{
-		"|---|---|\n| `group` | Show groups |\n| `verify` | Check for damage |\n\n",
-		"\nThese commands take a log directory: `group list`, `verify`.\n",
-	} {
-		if !strings.Contains(page, want) {
-			t.Errorf("the page lacks %q:\n%s", want, page)
-		}
+	const want = "\nThese commands take a log directory: `group list`, `verify`.\n"
+	if !strings.Contains(page, want) {
+		t.Errorf("the page lacks %q:\n%s", want, page)
 	}
 	if strings.Contains(page, "The long help.") {
 		t.Errorf("the page copies the help:\n%s", page)

@@ -8,13 +8,9 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/layout"
 )
 
-// FileFormats returns the page on file formats with the parts that come from package layout.
+// FileFormats returns the page on file formats with the listing that comes from package layout.
 func FileFormats(page string) (string, error) {
-	page, err := Replace(page, "layout", directoryListing())
-	if err != nil {
-		return "", err
-	}
-	return Replace(page, "losses", lossTable())
+	return Replace(page, "layout", directoryListing())
 }
 
 func shownName(e layout.Entry) string {
@@ -41,17 +37,5 @@ func directoryListing() string {
 	b.WriteString("  <topic>-<partition>/\n")
 	list("    ", slices.Concat(layout.Segment, layout.Partition))
 	b.WriteString("```\n")
-	return b.String()
-}
-
-// lossTable leaves out the entries whose loss has no effect.
-func lossTable() string {
-	var b strings.Builder
-	b.WriteString("| File | If it is missing or damaged |\n|---|---|\n")
-	for _, e := range slices.Concat(layout.Segment, layout.Partition, layout.Root) {
-		if e.Loss != layout.NoLoss {
-			fmt.Fprintf(&b, "| `%s` | %s |\n", shownName(e), e.Loss)
-		}
-	}
 	return b.String()
 }
