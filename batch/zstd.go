@@ -213,17 +213,21 @@ func zstdFrameHeader(src []byte) (content int64, checksum bool, rest []byte, err
 	return content, flags&0x04 != 0, src[pos+contentBytes:], nil
 }
 
+// zstdSpeedMax is the strongest encoder that is used. A program may be built with a newer version of the library, which
+// has stronger ones of 100 MB each.
+const zstdSpeedMax = zstd.SpeedBestCompression
+
 // zstdEncoders has the idle encoders of each speed. An encoder has tables of more than 1 MiB. So the one that was used
 // last is taken first, while the processor's cache still has them, and no more are at work than there are processors.
 var zstdEncoders = struct {
 	working chan struct{} // a semaphore
 
 	mu   sync.Mutex
-	idle [zstd.SpeedBestCompression + 1][]*zstd.Encoder
+	idle [zstdSpeedMax + 1][]*zstd.Encoder
 }{working: make(chan struct{}, runtime.GOMAXPROCS(0))}
 
 func zstdCompress(dst, src []byte, level int) []byte {
-	speed := zstd.EncoderLevelFromZstd(cmp.Or(level, zstdLevelDefault))
+	speed := min(zstd.EncoderLevelFromZstd(cmp.Or(level, zstdLevelDefault)), zstdSpeedMax)
 	zstdEncoders.working <- struct{}{}
 	defer func() { <-zstdEncoders.working }()
 	z, isNew := takeZstdEncoder(speed)
