@@ -9,7 +9,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 go=${GO:-go}
-declare -A commits=([0.3.0]=c8f778cd [0.4.0]=75402b53 [0.5.0]=cd569590 [0.6.0]=b48a34e8 [0.7.0]=2b98c87e [0.8.0]=0afe809f)
+declare -A commits=([0.3.0]=c8f778cd [0.4.0]=75402b53 [0.5.0]=cd569590 [0.6.0]=b48a34e8 [0.7.0]=2b98c87e [0.8.0]=95ff4b85)
 declare -A built=([0.3.0]=${OLD:-} [0.4.0]=${PREVIOUS:-} [0.5.0]=${LAST:-} [0.6.0]=${LATEST:-})
 "$go" build -tags "$1" -o bin/oncelog ./cmd/oncelog
 for version in ${RELEASES:-$(printf '%s\n' "${!commits[@]}" | sort -rV)}; do
