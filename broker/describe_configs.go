@@ -140,8 +140,9 @@ func clusterConfigs(d *topicconfig.Defaults) (list []configValue) {
 func (c *call) brokerConfigs() (list []configValue) {
 	o, d, asked := c.options, c.defaults(), c.endpoints().origin()
 	for i := range topicconfig.Keys {
-		if k := &topicconfig.Keys[i]; k.Broker != "" {
-			list = append(list, configValue{name: k.Broker, key: k, values: d.Values(k)})
+		k := &topicconfig.Keys[i]
+		if values := d.Values(k); k.Broker != "" && (k.Listed() || len(values) > 1) {
+			list = append(list, configValue{name: k.Broker, key: k, values: values})
 		}
 	}
 	add := func(name string, kind topicconfig.Kind, standard, value string) {

@@ -387,10 +387,12 @@ func (m *compressions) changes(s *oncelog.Submission) bool {
 	return m.Fixed && len(s.Batch) >= batch.HeaderSize && s.Batch.Codec() != m.Codec
 }
 
-// recompress gives a batch the codec of its topic, and charges the memory to the request.
+// recompress applies the topic's limit for compressed records, and gives a batch the codec of its topic. It charges the
+// memory to the request.
 func (c *call) recompress(s *oncelog.Submission, m *compressions) error {
-	if !m.changes(s) {
-		return nil
+	changes := m.changes(s)
+	if err := c.checkRecordSizes(s, m.RecordMax); err != nil || !changes {
+		return err
 	}
 	held, rules := c.memory.claim.Held(), batch.Rules{SizeMax: m.SizeMax, DecompressedMax: c.decompressedMax(), Budget: &c.memory}
 	made, err := rules.Recompress(s.Batch, m.Codec, m.Level)

@@ -120,3 +120,41 @@ func TestProduce_CompressionLookupAllocatesNothing(t *testing.T) {
 		t.Errorf("%v allocations, %+v", n, m)
 	}
 }
+
+func TestProduce_DecompressedRecordLimit(t *testing.T) {
+	const name = "max.decompressed.message.bytes"
+	// The body of the second record has 10 bytes besides its value: 3 for the attributes and deltas, 4 for the key,
+	// 2 for the length of the value, and 1 for the headers.
+	withBody := func(codec batch.Codec, size int) batch.Batch {
+		var w batch.Builder
+		o := batch.Plain
+		o.Codec = codec
+		w.Reset(nil, o)
+		w.Add(1, nil, make([]byte, 500))
+		w.Add(1, []byte("key"), make([]byte, size-10))
+		b, err := w.Finish()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return b
+	}
+	p := newPipeline(t, limited(t, Options{Topics: map[string]string{name: "1000"}, Declared: []DeclaredTopic{{Name: "orders", Partitions: 4}}}))
+	check := func(limit int) {
+		t.Helper()
+		var got []errorcode.Code
+		for _, a := range sendBatches(p, withBody(batch.CodecZstd, limit+1), withBody(batch.CodecGzip, limit),
+			withBody(batch.CodecNone, limit+1), withBody(batch.CodecLZ4, limit+1)) {
+			got = append(got, errorcode.Code(a.ErrorCode))
+		}
+		if want := []errorcode.Code{errorcode.InvalidRecord, 0, 0, errorcode.InvalidRecord}; !slices.Equal(got, want) {
+			t.Errorf("with the limit %d: got the codes %v, want %v", limit, got, want)
+		}
+	}
+	check(1000)
+	mustChange(p, kmsg.ConfigResourceTypeBroker, "", opSet, name+"=2000")
+	check(2000)
+	mustChange(p, kmsg.ConfigResourceTypeTopic, "orders", opSet, name+"=600")
+	check(600)
+	mustChange(p, kmsg.ConfigResourceTypeTopic, "orders", opSet, "compression.type=snappy")
+	check(600)
+}

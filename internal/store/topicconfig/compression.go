@@ -9,7 +9,9 @@ import (
 
 // Compression is how a broker stores the batches of its clients in a topic.
 type Compression struct {
-	Fixed   bool // otherwise a batch stays as its producer made it, and the other fields are zero
+	RecordMax int // the size of a record in a compressed batch; 0: it is not set
+
+	Fixed   bool // otherwise a batch stays as its producer made it, and the fields below are zero
 	Codec   batch.Codec
 	Level   int
 	SizeMax int // of a batch, as it arrives and as it is stored
@@ -37,11 +39,15 @@ func CompressionOf(c *Config, d *Defaults) Compression {
 	value := func(name string) string {
 		return cmp.Or(setIn(text, name), d.Node[name], d.Cluster[name], d.Static[name])
 	}
+	var to Compression
+	if limit := value(RecordMaxKey); limit != "" {
+		to.RecordMax = int(number(limit))
+	}
 	found, fixed := codecs[value(typeKey)]
 	if !fixed {
-		return Compression{}
+		return to
 	}
-	to := Compression{Fixed: true, Codec: found.codec, SizeMax: c.BatchBytesMax}
+	to.Fixed, to.Codec, to.SizeMax = true, found.codec, c.BatchBytesMax
 	if level := value(found.level); level != "" {
 		to.Level = int(number(level))
 	}

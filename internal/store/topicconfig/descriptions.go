@@ -11,7 +11,7 @@ func (k *Key) Listed() bool { return !k.Retired && !k.Recent }
 // Ignored reports whether the key is only stored and shown to clients. The keys of compression
 // are not ignored: the broker applies them, although the store does not.
 func (k *Key) Ignored() bool {
-	return !k.HasEffect() && k.Name != deleteOnDisableKey && k.Name != DeadLettersKey &&
+	return !k.HasEffect() && k.Name != deleteOnDisableKey && k.Name != DeadLettersKey && k.Name != RecordMaxKey &&
 		!strings.HasPrefix(k.Name, "compression.")
 }
 
@@ -32,6 +32,7 @@ var descriptions = map[string]string{
 	"local.retention.bytes":                   "Size of a partition that stays on local disk with tiered storage. -2 means the same as retention.bytes.",
 	"local.retention.ms":                      "How long records stay on local disk with tiered storage. -2 means the same as retention.ms.",
 	"max.compaction.lag.ms":                   "Longest time that a record of a compacted topic stays uncompacted.",
+	RecordMaxKey:                              "Maximum size of one record in a batch that a producer sends compressed, after decompression.",
 	"max.message.bytes":                       "Maximum size of a record batch, after compression.",
 	"message.downconversion.enable":           "Whether old consumers get records in an old format.",
 	"message.format.version":                  "Format of stored records. Only the newest format is supported.",
@@ -42,6 +43,8 @@ var descriptions = map[string]string{
 	"min.compaction.lag.ms":                   "Shortest time that a record of a compacted topic stays uncompacted.",
 	"min.insync.replicas":                     "Number of replicas that must have a record before it is acknowledged with acks=all.",
 	"preallocate":                             "Whether the file of a new segment is allocated at its full size.",
+	"remote.copy.lag.bytes":                   "Bytes of newer records after which a sealed segment is uploaded.",
+	"remote.copy.lag.ms":                      "Age at which a sealed segment is uploaded.",
 	"remote.log.copy.disable":                 "Whether uploads are stopped. The records in the bucket stay readable.",
 	"remote.log.delete.on.disable":            "Whether remote.storage.enable may be turned off, which deletes the records that only the bucket has.",
 	"remote.storage.enable":                   "Whether sealed segments are uploaded to the bucket. It needs a broker with tiered storage, and a topic that was never compacted.",

@@ -48,3 +48,26 @@ func TestKeys_SortedWithValidDefaults(t *testing.T) {
 		}
 	}
 }
+
+// TestParse_AsKafka44 has the keys that LogConfig of Kafka 4.4.0 has gained, with the ends of their ranges.
+func TestParse_AsKafka44(t *testing.T) {
+	for _, c := range []struct {
+		name, valid, invalid string
+		ignored              bool
+	}{
+		{"remote.copy.lag.ms", "-1", "-2", true},
+		{"remote.copy.lag.bytes", "-1", "-2", true},
+		{"max.decompressed.message.bytes", "1", "0", false},
+		{"max.decompressed.message.bytes", "2147483639", "2147483640", false},
+	} {
+		if _, err := Parse(map[string]string{c.name: c.valid}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := Parse(map[string]string{c.name: c.invalid}); !errors.Is(err, catalog.ErrInvalidConfig) {
+			t.Errorf("%s=%s: got %v, want a refusal", c.name, c.invalid, err)
+		}
+		if got := Find(c.name).Ignored(); got != c.ignored {
+			t.Errorf("%s: Ignored returns %v", c.name, got)
+		}
+	}
+}
