@@ -9,7 +9,6 @@ import (
 	"reflect"
 	"strings"
 	"testing"
-	"testing/fstest"
 	"time"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
@@ -163,26 +162,5 @@ func TestSettings_Defaults(t *testing.T) {
 	}
 	if _, err := configured(t, "", []string{"KAFKA_LOG_DIRS=" + filepath.Dir(writeFile(t, ""))}, flags...); !strings.Contains(fmt.Sprint(err), "the data is in "+data) {
 		t.Error(err)
-	}
-}
-
-func TestSettings_UnusedKafkaVolume(t *testing.T) {
-	for _, c := range []struct {
-		mounted     string
-		environment []string
-		warnings    int
-	}{
-		{"/var/lib/kafka/data", nil, 1},
-		{"/var/lib/kafka", nil, 1},
-		{"/data", nil, 0},
-		{"/var/lib/kafka/data", []string{"KAFKA_LOG_DIRS=/var/lib/kafka/data"}, 0},
-	} {
-		s, err := configured(t, "", c.environment, "--default-data", t.TempDir())
-		mustSucceed(t, err)
-		mounts := "1 0 0:9 / / rw - overlay overlay rw\n2 1 8:1 /volume " + c.mounted + " rw - ext4 /dev/sda1 rw\n"
-		s.checkKafkaVolume(fstest.MapFS{"proc/self/mountinfo": {Data: []byte(mounts)}})
-		if len(s.warnings) != c.warnings {
-			t.Errorf("a volume at %s with %v: %q", c.mounted, c.environment, s.warnings)
-		}
 	}
 }

@@ -42,7 +42,7 @@ func NewCommand() *cobra.Command {
 			}
 			s.findLimit(os.DirFS("/"), explicitGoLimit(os.Getenv("GOMEMLIMIT")))
 			s.fit()
-			s.checkKafkaVolume(os.DirFS("/"))
+			s.checkVolumes(os.DirFS("/"))
 			if err := s.inherit(firstSocket); err != nil {
 				return &ui.ExitError{Code: ui.ExitFailed, Err: err}
 			}
@@ -98,6 +98,7 @@ type serving struct {
 	redacted      string // the properties without secrets
 	memory        bool   // there is no directory
 	isDefaultDir  bool   // dir is that of --default-data, because nothing names another
+	volatile      string // what the data lies on, if that ends with the machine or container
 	localProfiles bool
 	limit         memoryLimit
 	log           logging
@@ -122,13 +123,12 @@ func (s *serving) run(ctx context.Context, stdout, stderr io.Writer) error {
 	s.options.Store.Logger, s.options.Store.Transactions.Events = logger, logTransactions(logger)
 	s.options.LogLevel = &s.log.level
 	var recovered atomic.Int64 // partitions
-	var volatile string        // set before start returns
 	s.options.Store.Events = func(e oncelog.Event) {
 		switch e.Kind {
 		case oncelog.EventRecovered:
 			recovered.Add(1)
 		case oncelog.EventVolatile:
-			volatile = e.File
+			s.volatile = e.File // before start returns
 		}
 	}
 	admin, err := admin.Start(admin.Options{Address: s.admin, Logger: logger, LocalProfiles: s.localProfiles,
@@ -155,7 +155,7 @@ func (s *serving) run(ctx context.Context, stdout, stderr io.Writer) error {
 	}
 	if s.awaitServing(ctx, b, stdout) {
 		fmt.Fprintf(stdout, "oncelog serves %s on %s, ready in %v. Acknowledged records survive %s.\n",
-			place, s.listening(b), time.Since(began).Round(time.Millisecond), s.survived(volatile))
+			place, s.listening(b), time.Since(began).Round(time.Millisecond), s.survived())
 	}
 	stopCheck := s.checkTier(ctx, b, logger)
 	stopped := awaitEnd(ctx, b, logger)
@@ -251,13 +251,13 @@ func awaitEnd(ctx context.Context, b *broker.Broker, logger *slog.Logger) error 
 	}
 }
 
-// survived returns what acknowledged records survive. volatile is the file system of EventVolatile, or "".
-func (s *serving) survived(volatile string) string {
+// survived returns what acknowledged records survive.
+func (s *serving) survived() string {
 	if s.memory {
 		return "nothing: they end with the process"
 	}
-	if volatile != "" {
-		return "kill -9, but the data on " + volatile + " ends with the machine or container"
+	if s.volatile != "" {
+		return "kill -9, but the data on " + s.volatile + " ends with the machine or container"
 	}
 	if s.options.Store.Durability == oncelog.DurabilityOS {
 		return "kill -9, not power loss"

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -142,26 +141,6 @@ func (s *serving) setDefaultDir(p *settings.Properties, standard string) {
 	}
 	p.Warn("log.dirs or log.dir has no effect: %s is empty, and the data is in %s. Remove the property, or choose one with --data", s.dir, standard)
 	s.dir = standard
-}
-
-// kafkaDir is where Confluent's image keeps its data by default.
-const kafkaDir = "/var/lib/kafka/data"
-
-// checkKafkaVolume warns if the broker uses its default directory although a volume is mounted at kafkaDir
-// or at its parent. A Compose file for Kafka has such a volume, and need not name it in log.dirs.
-func (s *serving) checkKafkaVolume(root fs.FS) {
-	if !s.isDefaultDir || strings.HasPrefix(s.dir+"/", path.Dir(kafkaDir)+"/") {
-		return
-	}
-	mounts, _ := fs.ReadFile(root, "proc/self/mountinfo") // Without this file, no volume is known.
-	for line := range strings.Lines(string(mounts)) {
-		const mountPoint = 4 // the index of the field
-		fields := strings.Fields(line)
-		if len(fields) > mountPoint && (fields[mountPoint] == kafkaDir || fields[mountPoint] == path.Dir(kafkaDir)) {
-			s.warn("the volume at %s is not used, and the data is in %s. To use the volume, set KAFKA_LOG_DIRS=%s", fields[mountPoint], s.dir, kafkaDir)
-			return
-		}
-	}
 }
 
 // setMetadataDir ignores a directory without usable metadata. The store says what it then lacks.
