@@ -1,4 +1,4 @@
-# docker build -t oncelog -f cmd/oncelog/deploy/Dockerfile .
+# docker build --pull -t oncelog -f cmd/oncelog/deploy/Dockerfile .
 # docker run -p 9092:9092 -v oncelog:/data oncelog --advertise localhost
 #
 # Environment variables set Kafka's properties: -e KAFKA_NUM_PARTITIONS=3
