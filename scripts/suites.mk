@@ -59,10 +59,15 @@ BUG_TESTS = ./internal/cluster/raftlog ./internal/partition/wal/buffer ./interna
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 ##@ More tests
-.PHONY: test-full test-bugs test-readme test-peers test-sql test-arm64 portable cover
+.PHONY: test-full test-latest test-bugs test-readme test-peers test-sql test-arm64 portable cover
 
 test-full: ## all tests with all their cases, those of bench/peers, and the short tests of seeded bugs: PKG=packages
 	@GO="$(GO)" ./scripts/test.sh full "$(TAGS)" $(PKG)
+
+test-latest: ## make test with the newest versions of all dependencies, in a copy of the checkout: PKG=packages
+	copy=$$(mktemp -d) && trap 'rm -rf "$$copy"' EXIT && \
+		tar -c --anchored --exclude ./.git --exclude ./.cache --exclude ./bin . | tar -x -C "$$copy" && \
+		$(GO) get -C "$$copy" -u -t $(PKG) && $(MAKE) -C "$$copy" test
 
 test-bugs: bugs ## check that the tests find the seeded bugs, except those that need root or other servers: PKG=packages
 	$(GO) test -vet=off -tags '$(TAGS) plant allcases' $(BUGS) -timeout 0 -run Planted $(or $(filter-out ./...,$(PKG)),$(BUG_TESTS))
@@ -99,7 +104,7 @@ cover: ## coverage by function, and bin/cover.html
 	$(GO) tool cover -func=bin/cover.out | tail -n 1
 
 ##@ Faults and load
-.PHONY: liveness stress stress-fallbacks kill kill-sql power-loss kernels tier memory
+.PHONY: liveness stress stress-fallbacks kill kill-sql power-loss kernels systemd tier memory
 
 liveness: bugs ## check that every wait ends, with real goroutines and shortages, in HISTORIES (20000) histories
 	$(GO) test -count=1 -tags '$(TAGS) plant' $(BUGS) -timeout 0 -v -run Planted ./internal/test/liveness
@@ -127,6 +132,9 @@ power-loss: bugs ## cut the power of ext4 and XFS images under appends and trans
 
 kernels: ## failed syncs, full disks and power losses on ext4 and XFS, with Debian's kernels in QEMU: KERNELS="6.1 6.12"
 	@GO="$(GO)" ./scripts/kernels.sh "$(TAGS)" $(KERNELS)
+
+systemd: ## stop, restart and kill the broker under a real systemd in QEMU, while a client keeps connecting
+	@GO="$(GO)" ./scripts/systemd.sh "$(TAGS)" $(firstword $(KERNELS))
 
 tier: ## tiered storage and restores under kills and faults, against SeaweedFS, which is installed if necessary: TIERKILLS=10
 	$(GO) build -tags $(TAGS) -o bin/tier/ ./cmd/oncelog

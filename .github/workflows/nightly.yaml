@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-full, test-readme, race, sim, liveness, stress, stress-fallbacks, fuzz, kill, kill-sql, tier, cluster-chaos, differential, test-peers, portable]
+        target: [test-full, test-latest, test-readme, race, sim, liveness, stress, stress-fallbacks, fuzz, kill, kill-sql, tier, cluster-chaos, differential, test-peers, portable]
     env:
       TARGET: ${{ matrix.target }}
     defaults:
@@ -26,7 +26,8 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
         with:
-          go-version-file: go.mod
+          go-version: ${{ matrix.target == 'test-latest' && 'stable' || '1.26.x' }}
+          check-latest: true
       - if: matrix.target == 'cluster-chaos' || matrix.target == 'differential'
         uses: actions/setup-java@v5
         with:

@@ -17,7 +17,9 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-go@v6
         with:
-          go-version-file: go.mod
+          # go.mod names the first release of this series, which lacks the security fixes.
+          go-version: 1.26.x
+          check-latest: true
       - uses: mamba-org/setup-micromamba@v2
       - name: Build the archives, and attach them to a draft of the release
         run: make release PUBLISH=1

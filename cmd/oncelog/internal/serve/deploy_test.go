@@ -56,3 +56,24 @@ func TestDeploy_Unit(t *testing.T) {
 		}
 	}
 }
+
+// TestDeploy_NewestPatchOfGo: releases and the image are built with the newest patch of the module's version of Go.
+// The go line of the module names the first one, which lacks all security fixes.
+func TestDeploy_NewestPatchOfGo(t *testing.T) {
+	read := func(name string) string {
+		content, err := os.ReadFile("../../../../" + name)
+		mustSucceed(t, err)
+		return string(content)
+	}
+	series := regexp.MustCompile(`(?m)^go (\d+\.\d+)`).FindStringSubmatch(read("go.mod"))[1]
+	for name, lines := range map[string][]string{
+		".github/workflows/release.yaml": {"go-version: " + series + ".x", "check-latest: true"},
+		"cmd/oncelog/deploy/Dockerfile":  {"FROM golang:" + series + " AS"},
+	} {
+		for _, line := range lines {
+			if !strings.Contains(read(name), line) {
+				t.Errorf("%s lacks %q", name, line)
+			}
+		}
+	}
+}
