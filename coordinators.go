@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/partition/eventlog"
 	"github.com/oncelog/oncelog/internal/partition/quorum"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/share"
@@ -503,13 +504,27 @@ func (s *Store) openShares(o Options) {
 		term = m.Term()
 	}
 	s.shares = share.New(share.Options{
-		Store: shareStore{s}, Catalog: s.catalog, Term: term, Offsets: s.groups.offsets, Clock: s.clock, Now: s.now,
+		Store: shareStore{s}, Catalog: shareCatalog{s.catalog, s}, Term: term, Offsets: s.groups.offsets, Clock: s.clock, Now: s.now,
 		StateRecords: o.Transactions.StateRecords, Manual: o.Manual, Partial: o.ReadOnly,
 	})
 	closeTransactions := s.closeTransactions
 	s.closeTransactions = func() {
 		s.shares.Close(context.Background())
 		closeTransactions()
+	}
+}
+
+// shareCatalog is the catalog for the share coordinator.
+type shareCatalog struct {
+	*catalog.Catalog
+	store *Store
+}
+
+// Report also warns of deleted jobs if the program would otherwise not learn of them, as a pipeline does of its records.
+func (c shareCatalog) Report(e Event) {
+	c.Catalog.Report(e)
+	if o := &c.store.options; e.Kind == EventRecordsMissed && o.Logger == nil && o.Events == nil {
+		eventlog.Write(c.store.warnings(), e)
 	}
 }
 

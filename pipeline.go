@@ -191,6 +191,7 @@ func (p *pipeline) run() error {
 	defer abandon()
 	p.working, p.stop = context.WithCancelCause(p.caller)
 	defer p.store.afterTerm(func() { p.stop(ErrNotLeader) })()
+	defer p.store.afterClose(func() { p.stop(ErrClosed) })()
 
 	ended := make(chan struct{})
 	if err := p.start(); err != nil {

@@ -122,7 +122,8 @@ func (w *pipelineWorker) warnOfUnequalInputs() {
 func (w *pipelineWorker) warnOfHiddenInput() {
 	for _, s := range w.reader.sources {
 		u, isHeld, _ := w.store.Undecided(s.TopicPartition) // The call has done its work, even if the partition fails now.
-		if isHeld && w.store.now().Sub(u.Since) >= stableWarnTime {
+		// A transaction that is older than the store was left by a crash.
+		if isHeld && w.store.now().Sub(u.Since).Milliseconds() > min(stableWarnTime.Milliseconds(), w.store.clock.Lived()+1) {
 			w.store.warnings().Warn("a pipeline stops at an ongoing transaction in its input; if its program has crashed, a new producer with its id aborts it",
 				"group", w.o.Group, "topic", s.Topic, "partition", s.Index, "transactional_id", u.TransactionalID)
 		}
@@ -144,6 +145,7 @@ func (w *pipelineWorker) close() {
 // fetch reads the next batches, and reports whether it is worth reading again. It waits for new records only while
 // there is nothing to commit, and at most until the next tick.
 func (w *pipelineWorker) fetch() (found bool, err error) {
+	w.record = Record{} // An idle worker must not keep the memory of its last batch.
 	ctx, mode := w.working, readWaiting
 	switch {
 	case w.o.StopAtEnd:

@@ -65,6 +65,12 @@ func (s *Store) afterTerm(f func()) (stop func() bool) {
 	return func() bool { return true }
 }
 
+// afterClose calls f when the store is closed, which a handler that is waiting would not notice. The returned function
+// cancels that.
+func (s *Store) afterClose(f func()) (stop func() bool) {
+	return context.AfterFunc(s.catalog.Background(), f)
+}
+
 // contextErr is ctx.Err, except that it reports a deadline as soon as that has passed. A call that has taken its
 // deadline from the context may notice it before the context does.
 func contextErr(ctx context.Context) error {

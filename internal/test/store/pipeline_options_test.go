@@ -341,14 +341,55 @@ func TestRunPipeline_StopAtEndWarnsOfOldTransaction(t *testing.T) {
 	})
 }
 
-func TestRunPipeline_WarnsOfSkippedRecords(t *testing.T) {
-	withWarnings(t, 1, []string{"a"}, func(t *testing.T, b pipelineBed, logged func() string) {
+func TestRunPipeline_StopAtEndWarnsAtOnceAfterCrash(t *testing.T) {
+	mem := oncelog.NewMemFS()
+	withPipelineBed(t, oncelog.Options{FS: mem}, 1, nil, func(t *testing.T, b pipelineBed) {
+		leaveOngoing(t, b.Store, "crashed", "t", "ongoing")
+		time.Sleep(100 * time.Millisecond)
+		log := &poolBed{t: t}
+		o := oncelog.Options{FS: mem.CrashClone(oncelog.CrashOptions{}), JournalBytes: 4 << 20, Logger: slog.New(slog.NewTextHandler(log, nil))}
+		b.Store = must(oncelog.Open("data", o))
 		check(b.runToEnd(oncelog.PipelineOptions{}, copyRecord))
+		check(b.Close(t.Context()))
+		log.wantLogged("stops at an ongoing transaction")
+	})
+}
+
+func TestRunPipeline_CloseEndsWaitingHandler(t *testing.T) {
+	withPipelineBed(t, oncelog.Options{}, 1, []string{"a"}, func(t *testing.T, b pipelineBed) {
+		stop := b.start(oncelog.PipelineOptions{}, func(ctx context.Context, _ *oncelog.Record, _ *oncelog.Output) error {
+			<-ctx.Done()
+			return ctx.Err()
+		})
+		check(b.Close(t.Context()))
+		synctest.Wait()
+		wantIs(t, stop(), oncelog.ErrClosed)
+	})
+}
+
+// Without a logger of the store, the warnings of a pipeline and a pool go to the program's default logger.
+func TestSkippedRecords_NoLogger(t *testing.T) {
+	log := &poolBed{t: t}
+	defer slog.SetDefault(slog.Default())
+	slog.SetDefault(slog.New(slog.NewTextHandler(log, nil)))
+	synctest.Test(t, func(t *testing.T) {
+		b := pipelineBed{newStore(t, 1, oncelog.Options{Direct: true}), t}
+		runBoth := func() {
+			check(b.runToEnd(oncelog.PipelineOptions{}, func(context.Context, *oncelog.Record, *oncelog.Output) error { return nil }))
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			o := oncelog.PoolOptions{Queue: oncelog.QueueOptions{Group: "jobs", Topic: "t"}}
+			check(b.RunPool(ctx, o, func(context.Context, *oncelog.Delivery, *oncelog.Txn) error { return nil }))
+		}
+		mustAppend(t, b.Store, partition(0), "a")
+		runBoth()
 		mustAppend(t, b.Store, partition(0), "deleted", "b")
 		must(must(b.Find(partition(0))).DeleteRecords(t.Context(), 2))
-		check(b.runToEnd(oncelog.PipelineOptions{}, copyRecord))
-		wantLogged(t, logged(), "a pipeline continues at another offset", "group=g topic=t partition=0 from=1 to=2")
+		runBoth()
+		check(b.Close(t.Context()))
 	})
+	log.wantLogged("group=g topic=t partition=0 from=1 to=2")
+	log.wantLogged("deleted or compacted before share group")
 }
 
 // Short calls keep the offsets of a worker that has had no input for longer than their retention.
