@@ -156,8 +156,8 @@ var (
 	// ErrNotTransactional: the producer has no transactional id. Fatal.
 	ErrNotTransactional = errors.New("oncelog: transactions need a producer with a TransactionalID")
 	// ErrTxnOpen: the last transaction of the producer was neither committed nor
-	// aborted. Fatal.
-	ErrTxnOpen = errors.New("oncelog: the producer has an open transaction: commit or abort it first")
+	// aborted. A producer runs one transaction at a time, and Store.Transact runs concurrent ones. Fatal.
+	ErrTxnOpen = errors.New("oncelog: the producer has an open transaction: commit or abort it first, or use Store.Transact for concurrent transactions")
 	// ErrTxnEnded: the transaction was committed or aborted already. Fatal.
 	ErrTxnEnded = errors.New("oncelog: the transaction has ended")
 	// ErrAbortNeeded: something that was sent in the transaction is lost, so it cannot be

@@ -68,7 +68,7 @@ func (in storeInside) RunJob(ctx context.Context, o PoolOptions, producer *Produ
 		p.stop() // A pool that takes no more jobs does not pause after this one.
 		return handle(tx)
 	}
-	p.fail((&poolWorker{pool: p, producer: producer, attempts: ctx}).process(d))
+	p.fail((&poolWorker{pool: p, member: &setMember{producer: producer}, attempts: ctx}).process(d))
 	return p.err
 }
 

@@ -17,8 +17,7 @@ import (
 // job would be simpler, but would take a sixth of the throughput.
 type poolWorker struct {
 	*pool
-	id       string    // the transactional id that it has claimed
-	producer *Producer // nil: a new one is needed. Only work uses it, except while the handler runs
+	member *setMember // Only work uses it, except while the handler runs.
 
 	// attempts ends with working, and is the parent of the attempts' contexts. Each child takes its parent's lock
 	// twice, so the workers do not share one.
@@ -66,27 +65,12 @@ func (w *poolWorker) work() error {
 }
 
 // connect creates the producer if there is none. That ends the last transaction of its id.
-func (w *poolWorker) connect() (err error) {
-	longest := w.store.longestTransaction()
-	o := ProducerOptions{TransactionalID: w.id, TransactionTimeout: min(min(w.o.JobTimeout, longest)+time.Minute, longest)}
-	for w.producer == nil {
-		if w.producer, err = w.store.NewProducer(w.receiving, o); !isTemporary(err) || w.receiving.Err() != nil {
-			return err
-		}
-		w.logger.Warn("a worker cannot start its producer, and will try again", "error", err)
-		_ = wait.Sleep(w.receiving, poolPause)
-	}
-	return nil
+func (w *poolWorker) connect() error {
+	return w.persist("a worker cannot start its producer, and will try again", w.member.connect)
 }
 
 // disconnect closes the producer, if there is one.
-func (w *poolWorker) disconnect() error {
-	p := w.producer
-	if w.producer = nil; p == nil {
-		return nil
-	}
-	return p.Close(w.finishing)
-}
+func (w *poolWorker) disconnect() error { return w.member.disconnect(w.finishing) }
 
 // receive waits for a job. It pauses only after all partitions have had the chance to deliver one.
 func (w *poolWorker) receive() (*Delivery, error) {
@@ -111,7 +95,7 @@ func (w *poolWorker) process(job *Delivery) error {
 	job.pool.stalledBefore = w.stalls.total.Load()
 	w.held.Store(job)
 	defer w.held.Store(nil)
-	tx, err := w.producer.Begin(w.finishing)
+	tx, err := w.member.producer.Begin(w.finishing)
 	if err == nil { // before the handler runs, so that even a handler that commits tx accepts the job with it
 		job.pool.tx = tx
 		err = tx.Accept(w.finishing, job)

@@ -110,6 +110,9 @@ func (p *Producer) Begin(ctx context.Context) (*Txn, error) {
 // it. It returns the error of f, or of the commit. An abort does not end with ctx, but Transact
 // waits at most a second for it: the next transaction begins after it.
 //
+// A producer runs one transaction at a time, so a call during another one returns ErrTxnOpen. For concurrent requests, use
+// Store.Transact.
+//
 // If f has committed the transaction itself, Transact only returns the result of f. If f has aborted it and
 // returns nil, the error is ErrTxnEnded.
 //
