@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/oncelog/oncelog/internal/basics/diskspace"
 )
 
 // bootIDPath has a random identifier that the kernel generates at every boot.
@@ -56,4 +58,4 @@ func (machine) Place(dir string) (Place, error) {
 }
 
 // Space implements spacer.
-func (machine) Space(dir string) (free, total int64) { return deviceSpace(dir) }
+func (machine) Space(dir string) (free, total int64) { return diskspace.Of(dir) }

@@ -1,5 +1,7 @@
 package vfs
 
+import "github.com/oncelog/oncelog/internal/basics/diskspace"
+
 // Space returns how many bytes this user can still write to the device of a directory, and its
 // size. Both are -1 if the file system has no limit, or does not say.
 func Space(fsys FS, dir string) (free, total int64) {
@@ -23,4 +25,4 @@ func (m *Mem) Space(string) (free, total int64) {
 func (r *Retry) Space(dir string) (free, total int64) { return Space(r.FS, dir) }
 
 // Space implements spacer.
-func (portable) Space(dir string) (free, total int64) { return deviceSpace(dir) }
+func (portable) Space(dir string) (free, total int64) { return diskspace.Of(dir) }

@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"syscall"
+
+	"github.com/oncelog/oncelog/internal/basics/diskspace"
 )
 
 // This file finds what lies behind a wrapper that lacks an optional method.
@@ -82,7 +84,7 @@ func underlyingSpace(fsys FS, dir string) (free, total int64) {
 	if err != nil || path == "" {
 		return -1, -1
 	}
-	return deviceSpace(path)
+	return diskspace.Of(path)
 }
 
 // isSameFile reports whether two results of Stat are known to describe the same file or directory.

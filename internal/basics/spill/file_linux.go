@@ -5,6 +5,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/oncelog/oncelog/internal/basics/diskspace"
 )
 
 // freeBytesMin is the space that a file leaves to appends.
@@ -12,11 +14,7 @@ const freeBytesMin = 64 << 20
 
 // mapFile maps a new file of n bytes.
 func mapFile(dir string, n int) ([]byte, *os.File, error) {
-	var disk unix.Statfs_t
-	if err := unix.Statfs(dir, &disk); err != nil {
-		return nil, nil, err
-	}
-	if int64(disk.Bavail)*int64(disk.Bsize) < int64(n)+freeBytesMin {
+	if free, _ := diskspace.Of(dir); 0 <= free && free < int64(n)+freeBytesMin {
 		return nil, nil, unix.ENOSPC
 	}
 	f, err := createUnnamed(dir)

@@ -1,8 +1,8 @@
-package vfs
+package diskspace
 
 import "golang.org/x/sys/windows"
 
-func deviceSpace(dir string) (free, total int64) {
+func measure(dir string) (free, total int64) {
 	var mine, size uint64
 	name, err := windows.UTF16PtrFromString(dir)
 	if err != nil || windows.GetDiskFreeSpaceEx(name, &mine, &size, nil) != nil {
