@@ -2,6 +2,7 @@ package oncelog
 
 import (
 	"errors"
+	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -165,5 +166,50 @@ func TestMetrics_FullUnderQuota(t *testing.T) {
 	s.Work(ctx)
 	if m := s.Metrics(); m.Full || m.MissingBytes != 0 || mem.Used() > used+int64(len(b))/2 {
 		t.Errorf("after the quota was raised, Full is %t, MissingBytes is %d, and the retry has kept %d bytes", m.Full, m.MissingBytes, mem.Used()-used)
+	}
+}
+
+// Without inodes, the disk extends the files that exist, and refuses the next segment.
+func TestMetrics_FullWithoutInodes(t *testing.T) {
+	ctx, mem, tp := t.Context(), vfs.NewMem(), TopicPartition{Topic: "t"}
+	mem.SetCapacity(1 << 30)
+	lacksInodes := false
+	fsys := faultfs.New(mem, faultfs.Plan{Hook: func(op faultfs.Op) error {
+		if !lacksInodes || op.Kind != faultfs.Open || op.Flag&os.O_CREATE == 0 {
+			return nil
+		}
+		if _, err := mem.Stat(op.Name); err != nil {
+			return syscall.ENOSPC
+		}
+		return nil
+	}})
+	s, err := Open("data", Options{FS: fsys, Manual: true, Direct: true, SegmentBytes: 1 << 20})
+	if err == nil {
+		err = s.CreateTopic(ctx, tp.Topic, TopicConfig{})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close(ctx)
+	draft := batch.Draft{BuilderOptions: batch.Plain, Records: []batch.DraftRecord{{Timestamp: 1, Value: make([]byte, 512<<10)}}}
+	b, err := draft.Build(nil)
+	for err == nil {
+		_, err = s.Append(ctx, tp, b, AppendOptions{})
+		lacksInodes = true
+	}
+	s.Work(ctx)
+	if m := s.Metrics(); !errors.Is(err, ErrNoSpace) || !m.Full || m.MissingBytes != 0 {
+		t.Errorf("the append returns %v, Full is %t and MissingBytes is %d", err, m.Full, m.MissingBytes)
+	}
+	lacksInodes = false
+	s.Work(ctx)
+	if s.Metrics().Full {
+		t.Error("the disk has inodes again, and still counts as full")
+	}
+	if _, err := mem.Stat("data/oncelog.reserve.tmp"); err == nil {
+		t.Error("the retry has left its file")
+	}
+	if _, err := s.Append(ctx, tp, b, AppendOptions{}); err != nil {
+		t.Errorf("the disk does not count as full, and the append returns %v", err)
 	}
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/oncelog/oncelog/log"
 )
 
-// A store is full from a failed allocation until one of that size has succeeded. Maintenance tries that every second,
-// because a program or a load balancer may send no more records to a store that is full.
+// A store is full from a failed allocation until one of that size has succeeded, and a file has been created. A new
+// segment needs both, and a disk without inodes reports the same error as one without blocks. Maintenance tries that
+// every second, because a program or a load balancer may send no more records to a store that is full.
 
 // Space describes the disk of a store.
 type Space struct {
@@ -28,7 +29,7 @@ func (c *Catalog) Space() (s Space) {
 	j := c.journal()
 	needed := c.neededBytes()
 	s.IsFull = needed > 0 || c.workers.Room().IsShort() || (j != nil && j.IsOutOfSpace())
-	if s.IsFull {
+	if s.IsFull && !c.reserve.lacksFile.Load() { // More bytes would not help then.
 		s.Missing = needed + c.reserve.lacked.Load()
 	}
 	if 0 <= s.Free && s.Free < s.Missing { // Otherwise the free bytes are of no use, as under a quota.
@@ -78,15 +79,20 @@ func (c *Catalog) regainRoom() {
 	c.retryNeed()
 }
 
-// retryNeed allocates what the disk has refused, unless that would certainly fail again.
+// retryNeed repeats what the disk has refused, unless that would certainly fail again.
 func (c *Catalog) retryNeed() {
 	needed := c.neededBytes()
 	if needed == 0 {
+		c.reserve.lacksFile.Store(false)
 		return
 	}
 	hook.GiveBack(c.workers)
 	free, _ := vfs.Space(c.fs, c.dir)
-	if (free < 0 || free >= needed) && c.reserve.fits(needed) {
+	mayFit := free < 0 || free >= needed
+	fits := mayFit && c.reserve.fits(needed)
+	lacksFile := fits && !c.reserve.mayCreate()
+	c.reserve.lacksFile.Store(lacksFile)
+	if fits && !lacksFile {
 		c.need().Granted(needed)
 	}
 }

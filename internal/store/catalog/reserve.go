@@ -35,7 +35,8 @@ type reserve struct {
 	// while no other goroutine uses the reserve.
 	shed func() bool
 
-	lacked atomic.Int64 // the bytes of size that are not reserved
+	lacked    atomic.Int64 // the bytes of size that are not reserved
+	lacksFile atomic.Bool  // The last retry got its bytes, but could not create a file.
 
 	mu       sync.Mutex // held over I/O on the file; only leaves are taken with it
 	size     int64
@@ -254,6 +255,19 @@ func (r *reserve) fits(n int64) bool {
 	return errors.Join(err, r.keepOnly(before)) == nil
 }
 
+// mayCreate reports whether the disk takes one more file. It creates one and removes it again, under the name that
+// is unused while the store serves, and that the next start removes.
+func (r *reserve) mayCreate() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.isParked {
+		return false
+	}
+	trial := vfs.Reserved{FS: r.fs, Path: filepath.Join(r.dir, parkedReserveFile)}
+	err := trial.Shrink(0)
+	return errors.Join(err, trial.Remove()) == nil
+}
+
 // open gives the space that the last store reserved to recovery. The shortage lasts until
 // Regain, also if an earlier opening, which failed, has used the space.
 func (r *reserve) open(m *datadir.Manifest) error {
@@ -406,6 +420,9 @@ func (c *Catalog) HoldsHalfOfReserve() bool {
 
 // LacksSpace reports whether the store refuses data because its disk has run full.
 func (m *Member) LacksSpace() bool { return m.c.workers.Room().IsShort() }
+
+// IsFull reports whether the disk still refuses what it has refused the store, whatever its free space is.
+func (m *Member) IsFull() bool { return m.LacksSpace() || m.c.neededBytes() > 0 }
 
 // GiveBackSpace frees the space that the logs have allocated in advance.
 func (m *Member) GiveBackSpace() { hook.GiveBack(m.c.workers) }
