@@ -31,6 +31,9 @@ func (n *Node) keepCheckpoints() {
 		removals.look(n, o)
 		interval := cmp.Or(n.o.Store.CheckpointInterval, checkpointInterval)
 		p, h := n.shared()
+		if refuses := o.IsFull(); refuses != h.refuses {
+			n.hold(func(h *holding) { h.refuses = refuses })
+		}
 		if n.isLow(free) || h.checkpoint < p.erases {
 			interval = min(interval, lowInterval)
 		}

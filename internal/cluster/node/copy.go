@@ -217,18 +217,24 @@ func (k *keeper) pullFrom(node int32, index uint64, got func(int), do func(conte
 func (k *keeper) copyStore(index uint64) {
 	k.endRole()
 	k.setState(StateOpening)
+	ranFull := false // with any source
 	err := k.overtakeLog(func() error {
 		return k.pull("the store", index, func(ctx context.Context, p replica.Peer) error {
 			_, err := k.store.Copy(ctx, p)
+			ranFull = ranFull || lacksSpace(err)
 			return err
 		})
 	})
 	if err != nil {
 		k.setState(StateOpening)
+		if ranFull || lacksSpace(err) {
+			k.setShedding(true)
+		}
 		k.inLoop(k.keeping, (*loop).unblockLeader)
 		k.pause(fmt.Sprintf("a copy of the store: %v", err))
 		return
 	}
+	k.setShedding(false) // If the log has given up later entries, a short copy follows, during which it keeps the new ones.
 	k.hold(func(h *holding) { h.copies, h.checkpoint, h.trouble = h.copies+1, k.store.Applied(), "" })
 	k.setState(StateOpening)
 }

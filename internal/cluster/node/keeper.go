@@ -32,6 +32,7 @@ type keeper struct {
 	// crowded is set if an entry found no space. A later one may delete what it adds, and what is there:
 	// so a copy is tried, which deletes first.
 	crowded   bool
+	sheds     bool      // see setShedding
 	logFullAt time.Time // is the last progress.logFullAt for which the keeper has tried a copy
 
 	failedAt     time.Time
@@ -81,6 +82,9 @@ func (k *keeper) run() (closeErr error) {
 	}
 	for k.keeping.Err() == nil {
 		err := k.open()
+		if lacksSpace(err) {
+			k.setShedding(true)
+		}
 		if closeErr = nil; err == nil {
 			err = k.serve()
 			closeErr = k.close()
@@ -162,8 +166,9 @@ func (k *keeper) show() (applied uint64, damaged []oncelog.TopicPartition) {
 	}
 	applied, damaged = k.store.Applied(), k.damaged
 	more, lacks := false, uint64(0)
-	if goal := k.store.Goal(); goal > 0 || k.store.NeedsCopy() {
-		lacks = max(goal, applied+1) - applied
+	base, _ := k.log.Bounds()
+	if goal := k.store.Goal(); goal > 0 || k.store.NeedsCopy() || applied < base.Index {
+		lacks = max(goal, base.Index, applied+1) - applied
 	}
 	k.hold(func(h *holding) {
 		h.lacks = lacks
@@ -211,6 +216,8 @@ func (k *keeper) serve() error {
 		case k.crowded && applied < p.commit && len(k.sources()) > 0:
 			k.copyStore(p.commit)
 			k.crowded, goal = false, 0
+		case k.sheds: // The loop may have given up entries meanwhile, so the cases above are tested again.
+			k.setShedding(false)
 		case p.commit == 0: // the node is no member of Raft yet
 			k.endRole()
 			k.setState(StateWaiting)

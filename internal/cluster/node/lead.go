@@ -128,7 +128,9 @@ func (l *loop) progressOf(replica uint64) (found tracker.Progress) {
 	return found
 }
 
-func (l *loop) beginHandover(to protocol.Member) *outcome {
+// beginHandover begins to hand the lead to a member, and reports the reason as an event of some kind.
+func (l *loop) beginHandover(to protocol.Member, kind EventKind, reason string) *outcome {
+	l.event(kind, "node %d hands the lead to node %d, because %s", l.o.Node, to.Node, reason)
 	l.handover = &handover{outcome: newOutcome(), to: to, until: l.now.Add(handoverTimeout)}
 	return l.handover.outcome
 }
@@ -137,15 +139,28 @@ func (l *loop) beginHandover(to protocol.Member) *outcome {
 // nearly full, it hands the lead to a node that has space.
 func (l *loop) yieldIfUnsound() {
 	_, h := l.shared()
-	unsound := h.damaged > 0 || h.trouble != "" || h.state == StateCopying
-	if l.handover == nil && (unsound || l.isLow(h.free)) {
-		if to, found := l.successor(); found && (unsound || l.hasRoom(to)) {
-			l.beginHandover(to)
+	if flaw := h.flaw(); flaw != "" && l.handover == nil {
+		if to, found := l.successor(); found {
+			l.beginHandover(to, EventRole, flaw)
 		}
 	}
-	l.yieldAfterRefusal()
+	l.yieldIfLow(h.free)
+	l.yieldAfterRefusal(h.free)
 	l.yieldToRepair()
 	l.warnOfSoleDamage()
+}
+
+// flaw returns why the store should not lead, or "".
+func (h holding) flaw() string {
+	switch {
+	case h.damaged > 0:
+		return "it has damaged partitions"
+	case h.trouble != "":
+		return "it waits for " + h.trouble
+	case h.state == StateCopying:
+		return "it copies the store"
+	}
+	return ""
 }
 
 func (l *loop) moveHandover() {

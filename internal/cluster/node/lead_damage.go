@@ -26,7 +26,7 @@ func (l *loop) yieldToRepair() {
 	}
 	for _, m := range l.state.Members.List {
 		if l.canStandIn(m) {
-			l.beginHandover(m)
+			l.beginHandover(m, EventRole, "only a follower can repair its damaged partitions")
 			l.handover.standIn = true
 			return
 		}

@@ -67,6 +67,7 @@ type loop struct {
 	reading  *read       // for which the leader was asked, or nil
 	handover *handover
 	refusal  refusal
+	lowSince time.Time // since when the node leads with a nearly full disk; zero: it does not
 	suspect  *suspect
 	ranOff   bool // see planRunoff
 
@@ -76,6 +77,7 @@ type loop struct {
 	contacts   contacts
 	trust      trust
 	erasure    erasure
+	shedding   shedding
 	gain       gain
 	report     report
 	nextTick   time.Time
@@ -171,6 +173,9 @@ func (l *loop) tick() error {
 		return nil
 	}
 	if err := l.checkPlace(); err != nil || l.state.Founding == (protocol.Founding{}) {
+		return err
+	}
+	if err := l.shed(); err != nil {
 		return err
 	}
 	if l.raft == nil {
@@ -380,7 +385,7 @@ func (l *loop) leave() {
 	}
 	l.leaving = true
 	if to, found := l.successor(); found && l.handover == nil {
-		l.beginHandover(to)
+		l.beginHandover(to, EventRole, "it stops")
 	}
 	l.showProgress()
 	l.stopKeeping()

@@ -220,7 +220,7 @@ func (l *loop) remove(node int32) (*outcome, error) {
 		return l.proposeMembers(pb.ConfChangeRemoveNode, m.Replica, rest), nil
 	}
 	if to, found := l.successor(); found {
-		l.beginHandover(to)
+		l.beginHandover(to, EventRole, "it is being removed")
 	}
 	return nil, errNotNow
 }
@@ -245,7 +245,7 @@ func (l *loop) transfer(node int32) (*outcome, error) {
 	if _, h := l.shared(); !l.hasRoom(m) && !l.isLow(h.free) {
 		return nil, fmt.Errorf("%w: node %d has less than %d bytes free, and would hand the lead on; add space first", ErrRefused, node, l.o.FreeBytesMin)
 	}
-	return l.beginHandover(m), nil
+	return l.beginHandover(m, EventRole, "an operator has asked for that"), nil
 }
 
 // upgrade raises the feature level to the highest one that all members support, and returns it.

@@ -81,6 +81,7 @@ type holding struct {
 	damaged    int
 	trouble    string // why the store does not work, or ""
 	free       int64  // -1: unknown
+	refuses    bool   // the disk refuses what the store needs for records
 	workers    int    // of those two, that have not ended
 
 	copies, copiedBytes, heals int64
@@ -88,7 +89,9 @@ type holding struct {
 }
 
 // serves reports whether the store has a role.
-func (h holding) serves() bool { return h.state == StateFollower || h.state == StateLeader }
+func (h holding) serves() bool { return serves(h.state) }
+
+func serves(s State) bool { return s == StateFollower || s == StateLeader }
 
 // Open starts a node on a directory, which is missing, empty, a plain store or a member's. It does
 // not wait for other nodes. A directory that is not a member's yet is unchanged until all is known

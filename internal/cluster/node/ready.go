@@ -146,6 +146,7 @@ func (l *loop) observe(soft raft.SoftState, term uint64) {
 	}
 	if l.isLeader() {
 		l.endTerm()
+		l.lowSince = time.Time{}
 		l.endChange(fmt.Errorf("%w: the lead was lost while the change was being committed; look at the status, and repeat it if it is missing", ErrNoLeader))
 	}
 	if l.reading != nil {
@@ -172,6 +173,11 @@ func (l *loop) trim() error {
 		spare = l.o.LogFileBytes
 	} else {
 		upTo = min(upTo, max(l.dispensable(h.free), l.erasable()))
+	}
+	if l.shedding.isActive { // The store needs the space, and the log may have given up more than the store has.
+		base, _ := l.log.Bounds()
+		upTo = max(upTo, base.Index)
+		spare = min(raftlog.SmallFileBytes, l.o.LogFileBytes)
 	}
 	return l.log.Trim(upTo, spare)
 }

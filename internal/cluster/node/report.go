@@ -110,6 +110,9 @@ func (l *loop) publishQuietly() {
 	l.compareClocks()
 	_, h := l.shared()
 	g := l.newGreeting(h)
+	if serves(l.report.said.State) || serves(g.State) || l.shedding.servedAt.IsZero() { // An earlier process may have served.
+		l.shedding.servedAt = l.now
+	}
 	l.report.said = g
 	l.greeting.Store(new(g.Encode()))
 	l.status.Store(l.newStatus(g, h))
@@ -159,6 +162,7 @@ func (l *loop) newStatus(own *protocol.Greeting, h holding) *Status {
 	}
 	s := &Status{Node: l.o.Node, Leader: -1, Founding: l.state.Founding, Term: int32(l.state.Term), Commit: l.commit, Applied: h.applied,
 		Level: members.Level, Tolerates: -members.Majority(), Copies: h.copies, CopiedBytes: h.copiedBytes, Heals: h.heals, at: l.tasks.now()}
+	s.FreeBytesMin = l.o.FreeBytesMin
 	leader := &protocol.Greeting{}
 	if m, found := members.ByReplica(l.soft.Lead); found {
 		if s.Leader = m.Node; m.Node == l.o.Node {
@@ -258,6 +262,8 @@ func (l *loop) awaited(s *Status, own *protocol.Greeting, h holding) string {
 		return fmt.Sprintf("a majority to store entry %d", own.Last) + l.absences(members)
 	case h.state == StateFollower && l.isLagging(h):
 		return "its store to apply the committed entries; its disk is too slow, or hangs"
+	case h.state == StateLeader && h.refuses && !s.Full:
+		return "space on its disk, which refuses records; " + checkLimits
 	case members.Forming:
 		return "all nodes to join the new cluster" + l.absences(members)
 	}

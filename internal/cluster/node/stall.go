@@ -158,10 +158,9 @@ func (l *loop) replaceStuckLeader() {
 		return
 	}
 	s := &l.report.stalls
-	l.event(EventStoreFailed, "node %d hands the lead to node %d, because its store makes no progress; check its disk", l.o.Node, to.Node)
 	s.patience += leaderLagFirst + s.patience
 	l.endTerm()
-	l.beginHandover(to)
+	l.beginHandover(to, EventStoreFailed, "its store makes no progress; check its disk")
 }
 
 // probeDisk rewrites the node file if the loop has written nothing for a while. A request can block in

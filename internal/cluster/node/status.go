@@ -51,6 +51,8 @@ type Status struct {
 	Disagreements []string
 	Stalled       bool // the loop has not run for 2 s, so the rest is at least that old
 
+	FreeBytesMin int64 // that of Options
+
 	Elections   int64 // leaders that this node has seen
 	Copies      int64 // that it has completed
 	CopiedBytes int64 // that it has received in copies and healings

@@ -205,7 +205,7 @@ func (l *Log) takeUsed(need, want int64) (vfs.File, int64, error) {
 }
 
 // grownSize returns the size of the file that follows a full one.
-func (l *Log) grownSize(full *file) int64 { return min(4*full.size, l.fileBytes) }
+func (l *Log) grownSize(full *file) int64 { return min(4*full.size, l.sizeMax()) }
 
 // planNext orders the file that follows the newest one, unless an old one will do.
 func (l *Log) planNext(newest *file) {
@@ -282,7 +282,7 @@ func (l *Log) PrepareRetire() (bool, error) { return l.pollSpare(leastFileBytes,
 // retiredSize returns the size of the file with which Retire continues.
 func (l *Log) retiredSize() int64 {
 	f := l.files[len(l.files)-1]
-	return min(f.size, max(4*f.end, firstFileBytes), l.fileBytes)
+	return min(f.size, max(4*f.end, firstFileBytes), l.sizeMax())
 }
 
 // Retire continues the log in a file that was never used. The files so far are deleted once they are trimmed,
@@ -309,7 +309,8 @@ func (l *Log) removeRetired() (err error) {
 	return err
 }
 
-// Discard makes the entries up to an index unreadable at once, because one of them is damaged.
+// Discard makes the entries up to an index unreadable at once, because a copy of the store will replace them. Their
+// files stay until Trim gives them up.
 func (l *Log) Discard(upTo uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

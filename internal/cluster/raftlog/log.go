@@ -52,6 +52,7 @@ type Log struct {
 	marked   bool      // no entry follows the last mark or header
 	reusable uint64    // entries up to this one may be overwritten
 	fresh    uint64    // files with a lower sequence are retired: they are deleted instead of being used again
+	small    bool      // see KeepSmall
 	inline   write     // of Append and Mark
 	flights  []*Flight // oldest first
 	unstored *unstored // nil: the whole log is durable. Otherwise the newest file is abandoned

@@ -165,7 +165,7 @@ func (l *Log) roll(prev ID, size, want int64) (*file, error) {
 		return nil, err
 	}
 	f := l.files[len(l.files)-1]
-	next, err := l.nextFile(header{sequence: f.sequence + 1, origin: f.origin, prev: prev, progress: l.progress}, blockBytes+size, min(want, l.fileBytes))
+	next, err := l.nextFile(header{sequence: f.sequence + 1, origin: f.origin, prev: prev, progress: l.progress}, blockBytes+size, min(want, l.sizeMax()))
 	if err != nil {
 		return nil, err
 	}

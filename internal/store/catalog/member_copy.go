@@ -48,6 +48,8 @@ var (
 	ErrBehind = errors.New("catalog: the source of the copy is behind")
 	// ErrSourceFailed: the source, or the connection to it, has ended a copy.
 	ErrSourceFailed = errors.New("the source has failed")
+	// ErrNoSpaceForCopy: the disk of the target is full.
+	ErrNoSpaceForCopy = errors.New("the disk has no space for the copy")
 	// ErrOtherCluster: a directory or a source belongs to another cluster.
 	ErrOtherCluster = errors.New("catalog: another cluster")
 )
@@ -519,7 +521,7 @@ func (t *target) goal() *datadir.Goal {
 // the next attempt can delete first.
 func (t *target) freeIfFull(err error) error {
 	if err != nil && (vfs.IsFull(err) || vfs.IsFull(t.cause)) {
-		return errors.Join(fmt.Errorf("the disk has no space for the copy: %w", err), t.DropRollbackPoint())
+		return errors.Join(fmt.Errorf("%w: %w", ErrNoSpaceForCopy, err), t.DropRollbackPoint())
 	}
 	return err
 }

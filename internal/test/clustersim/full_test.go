@@ -48,6 +48,9 @@ func TestFullLeader_HandsOverToANodeWithSpace(t *testing.T) {
 		full, others := w.leader(), w.followers()
 		full.files.SetCapacity(full.files.Used() + freeBytesMin/2)
 		w.awaitLeader(3*time.Second, full)
+		if !full.saw(node.EventFull, "hands the lead") {
+			w.fail("the leader has not logged why it hands over")
+		}
 		p.writeSome(2)
 		w.awaitSync()
 		w.leader().call(node.ErrRefused, func(n *node.Node) error { return n.Transfer(ctx, full.number) })
@@ -62,6 +65,92 @@ func TestFullLeader_HandsOverToANodeWithSpace(t *testing.T) {
 			w.fail("the cluster takes data, or the lead moves between full nodes")
 		}
 		m.check()
+	})
+}
+
+// leaveFree sets the free space of a node, relative to the minimum.
+func (p *process) leaveFree(aboveMin int64) {
+	p.files.SetCapacity(p.files.Used() + freeBytesMin + aboveMin)
+}
+
+// The free space of equal disks crosses the minimum at different times, and more than once.
+func TestEqualDisks_LeadStays(t *testing.T) {
+	play(t, func(w *world) {
+		m, _ := running3(w)
+		w.sleep(20 * time.Second) // until the Raft logs are erased
+		leader := w.leader()
+		term := leader.node.Status().Term
+		for range 3 {
+			for _, low := range w.processes() {
+				for _, p := range w.processes() {
+					p.leaveFree(200 << 10)
+				}
+				low.leaveFree(-200 << 10)
+				w.sleep(2 * time.Second)
+			}
+		}
+		// A handover to the only node with some space would not end the refusal.
+		leader.leaveFree(-200 << 10)
+		w.followers()[0].leaveFree(-200 << 10)
+		w.followers()[1].leaveFree(200 << 10)
+		w.sleep(15 * time.Second)
+		if !leader.leads() || leader.node.Status().Term != term {
+			w.fail("the lead has moved")
+		}
+
+		// A small difference that lasts is worth one handover.
+		w.followers()[0].leaveFree(200 << 10)
+		w.awaitLeader(3*time.Second, leader)
+		m.check()
+	})
+}
+
+// The disks refuse records before they reach a small minimum.
+func TestEqualDisks_RefusalKeepsTheLead(t *testing.T) {
+	play(t, func(w *world) {
+		w.configure = func(o *node.Options) { o.LogFileBytes = 16 << 20 }
+		createLimited(w)
+		leader := w.leader()
+		for _, p := range w.processes() {
+			p.leaveFree(8 << 20)
+			exceedQuota(p)
+		}
+		term := leader.node.Status().Term
+		if offerRecords(w, 5*time.Second) {
+			w.fail("the disks take records")
+		}
+		for _, p := range w.processes() {
+			p.files.SetCapacity(0)
+			p.disk.Before = p.beforeOperation
+		}
+		w.sleep(2 * time.Second)
+		if leader.node.Status().Term != term {
+			w.fail("the lead has moved")
+		}
+	})
+}
+
+// No other node can take over, so the status must show that the leader refuses records.
+func TestNoInodes_StatusNamesTheDisk(t *testing.T) {
+	play(t, func(w *world) {
+		w.found(1)
+		w.do("create", func(s *oncelog.Store) error { return s.CreateTopic(ctx, limited.Topic, oncelog.TopicConfig{}) })
+		p := w.leader()
+		p.disk.Before = func(op faultfs.Op) error {
+			if _, err := p.files.Stat(op.Name); err != nil && creates(op) && !isOfNode(op.Name) {
+				return syscall.ENOSPC
+			}
+			return p.beforeOperation(op)
+		}
+		for offerRecords(w, time.Second) {
+		}
+		w.sleep(5 * time.Second)
+		p.wantWaiting("inodes")
+		p.disk.Before = p.beforeOperation
+		w.await(5*time.Second, "the status has no problem", func() bool { return p.node.Status().Waiting == "" })
+		if !offerRecords(w, time.Second) {
+			w.fail("the node refuses records, although it has inodes again")
+		}
 	})
 }
 
