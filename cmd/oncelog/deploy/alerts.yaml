@@ -18,11 +18,14 @@ groups:
           summary: "{{ $labels.instance }} refuses records"
           description: "The disk is full, or the journal has failed. The status page says which. Free space or restart, as docs/how-to/troubleshoot.md explains."
       - alert: OncelogDiskFillsUp
-        expr: predict_linear(oncelog_disk_free_bytes[1h], 6 * 3600) < 0
+        # It keeps firing for a node that has reached its minimum. The second line serves releases up to 0.8.0.
+        expr: >-
+          predict_linear(oncelog_disk_free_for_records_bytes[1h], 6 * 3600) <= 0
+          or predict_linear(oncelog_disk_free_bytes[1h], 6 * 3600) < 0
         for: 30m
         labels: { severity: warning }
         annotations:
-          summary: "The disk of {{ $labels.instance }} is full within six hours"
+          summary: "The disk of {{ $labels.instance }} has no space left for records within six hours"
           description: "Delete old records with 'oncelog topic trim', delete topics, shorten their retention, or add space."
       - alert: OncelogLimitNearlyReached
         expr: oncelog_limit_used_ratio > 0.75

@@ -11,6 +11,14 @@ tests:
       - { series: 'oncelog_limit_used_ratio{instance="roomy",limit="producers"}', values: 0.7x70 }
       - { series: 'oncelog_disk_free_bytes{instance="fills"}', values: 200000-1000x70 }
       - { series: 'oncelog_disk_free_bytes{instance="slowly"}', values: 200000-10x70 }
+      - { series: 'oncelog_disk_free_for_records_bytes{instance="slowly"}', values: 200000-10x70 }
+      # These nodes have a minimum of 512 MiB. The first grows by 1 GiB a day, and reaches it in five hours.
+      - { series: 'oncelog_disk_free_bytes{instance="near the minimum"}', values: 805306368-745654x70 }
+      - { series: 'oncelog_disk_free_for_records_bytes{instance="near the minimum"}', values: 268435456-745654x70 }
+      - { series: 'oncelog_disk_free_bytes{instance="below the minimum"}', values: 500000000x70 }
+      - { series: 'oncelog_disk_free_for_records_bytes{instance="below the minimum"}', values: 0x70 }
+      - { series: 'oncelog_disk_free_bytes{instance="steady"}', values: 536871912x70 }
+      - { series: 'oncelog_disk_free_for_records_bytes{instance="steady"}', values: 1000x70 }
       - { series: 'oncelog_sync_seconds{instance="slow"}', values: 0.002x29 0.3x24 0.002 0.3x15 }
       - { series: 'oncelog_sync_seconds{instance="hiccup"}', values: 0.002x44 5x2 0.002x25 }
       - { series: 'oncelog_oldest_transaction_age_seconds{instance="held"}', values: 0+60x70 }
@@ -58,6 +66,8 @@ tests:
           - { labels: '{alertname="OncelogAppendsRefused",instance="full"}', value: 1 }
           - { labels: '{alertname="OncelogLimitNearlyReached",instance="crowded"}', value: 1 }
           - { labels: '{alertname="OncelogDiskFillsUp",instance="fills"}', value: 1 }
+          - { labels: '{alertname="OncelogDiskFillsUp",instance="near the minimum"}', value: 1 }
+          - { labels: '{alertname="OncelogDiskFillsUp",instance="below the minimum"}', value: 1 }
           - { labels: '{alertname="OncelogDiskSlow",instance="slow"}', value: 1 }
           - { labels: '{alertname="OncelogTransactionOpenLong",instance="held"}', value: 1 }
           - { labels: '{alertname="OncelogTransactionPreparedLong",instance="abandoned"}', value: 1 }

@@ -196,6 +196,9 @@ func TestHealth_FullDisk(t *testing.T) {
 	b := newBed(t, broker.Options{Store: oncelog.Options{FS: disk}})
 	b.topic("t", 1, oncelog.CleanupDelete)
 	b.want("/health", http.StatusOK, "ok\n")
+	if _, text := b.get("/metrics"); strings.Contains(text, "oncelog_disk_free") {
+		t.Error("the free space is unknown, and has a metric")
+	}
 	store, large := b.broker.Store(), clitest.Built(t, 0, nil, strings.Repeat("x", 512<<10))
 	disk.SetCapacity(disk.Used() + 8<<20)
 	var err error
@@ -210,7 +213,10 @@ func TestHealth_FullDisk(t *testing.T) {
 	b.want("/ready", http.StatusOK)
 	b.want("/ok-to-stop", http.StatusOK)
 	b.want("/", http.StatusOK, `class="card down"`)
-	b.want("/metrics", http.StatusOK, "\noncelog_appends_refused 1\n")
+	b.want("/metrics", http.StatusOK, "\noncelog_appends_refused 1\n", "\noncelog_disk_free_for_records_bytes 0\n")
+	if _, text := b.get("/health"); strings.Count(text, "Records are refused") != 1 || !strings.Contains(text, freeSpace) {
+		t.Errorf("/health says %q, want the reason once, and the advice", text)
+	}
 	disk.SetCapacity(1 << 30)
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
 		if status, _ := b.get("/health"); status == http.StatusOK { // without another append

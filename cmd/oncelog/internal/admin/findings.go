@@ -52,16 +52,21 @@ func (c *counters) findings() (l findingList) {
 		l.add(true, unfit(c.Unfit))
 	}
 	full := "Records are refused: the disk is full"
+	resume := " Writes resume as soon as there is space."
 	if m.MissingBytes > 0 {
 		full += ", and needs " + ui.SizeText(m.MissingBytes) + " more"
+	} else {
+		resume = " If the disk has free bytes, check its inodes with 'df -i'." + resume
 	}
-	l.add(m.Full, finding{levelDown, full, freeSpace + " Writes resume as soon as there is space.", "topics"})
+	l.add(m.Full, finding{levelDown, full, freeSpace + resume, "topics"})
 	if m.JournalErr != nil {
 		l.add(true, finding{levelDown, "Records are refused: the journal cannot be written",
 			text.Plain(m.JournalErr) + ". Check the disk, then restart the broker.", ""})
 	}
-	l.add(!m.Full && m.FreeBytes >= 0 && m.FreeBytes < max(min(freeMin, 10*m.Bytes), m.Bytes/20), finding{levelWarning,
-		"The disk is nearly full: " + ui.SizeText(m.FreeBytes) + " are free", freeSpace, "topics"})
+	left := c.bytesForRecords()
+	refuses := m.Full || (c.Cluster != nil && c.Cluster.Full)
+	l.add(!refuses && left >= 0 && left < max(min(freeMin, 10*m.Bytes), m.Bytes/20), finding{levelWarning,
+		"The disk is nearly full: " + ui.SizeText(left) + " are free for records", freeSpace, "topics"})
 	unopened := "'oncelog verify' finds damage, and 'oncelog repair' fixes it."
 	damaged := "Consumers stop at the damaged batches. Stop the broker, and run 'oncelog repair'."
 	if c.Cluster != nil { // Both commands refuse the directory of a running node, and repair refuses that of any node.
@@ -100,7 +105,9 @@ func (l *findingList) addCluster(s *cluster.Status) {
 	l.add(s.Full, finding{levelDown, "Records are refused: the disks of the cluster are nearly full",
 		freeSpace, "nodes"})
 	l.add(s.Leader >= 0 && !s.AllInSync(), finding{levelWarning, "Not all nodes are in sync: " + clustercmd.Summary(*s), "Start the nodes that are down, and look at the status of those that run.", "nodes"})
-	for _, problem := range clustercmd.Problems(*s) {
+	rest := *s
+	rest.Full = false // It has its own finding.
+	for _, problem := range clustercmd.Problems(rest) {
 		l.add(true, finding{levelWarning, "The cluster has a problem", strings.ToUpper(problem[:1]) + problem[1:] + ".", "nodes"})
 	}
 }

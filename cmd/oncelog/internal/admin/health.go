@@ -30,6 +30,8 @@ func (a *Admin) health(w http.ResponseWriter, r *http.Request) {
 	found := s.healthFindings()
 	if len(found) > 0 && found[0].Level == levelDown {
 		http.Error(w, found[0].What, http.StatusServiceUnavailable)
+		fmt.Fprintln(w, found[0].Advice)
+		found = found[1:]
 	} else {
 		fmt.Fprintln(w, "ok")
 	}

@@ -151,6 +151,8 @@ func (e exposition) store(c *counters) {
 	e.number("oncelog_appends_refused", gauge, "1 while all records are refused: the disk is full, or the journal has failed.", oneIf(m.Full || m.JournalErr != nil))
 	if m.FreeBytes >= 0 {
 		e.number("oncelog_disk_free_bytes", gauge, "Free space on the data directory's disk.", float64(m.FreeBytes))
+		e.number("oncelog_disk_free_for_records_bytes", gauge,
+			"Free space that records can still take. On a cluster node, that is the part above oncelog.cluster.free.bytes.min.", float64(c.bytesForRecords()))
 	}
 }
 
