@@ -23,7 +23,7 @@ prepare() {
 		"${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -qq --no-install-recommends "${missing[@]}" >/dev/null
 
 	mkdir -p "$out"
-	work=$(mktemp -d "$out/work.XXXXXX")
+	work=$(mktemp -d "$(realpath "$out")/work.XXXXXX") # systemctl --root refuses a path with a symbolic link.
 	trap 'rm -rf "$work"' EXIT
 	root=$work/root
 	mkdir -p "$root"/{bin,dev,proc,sys,tmp}
