@@ -120,6 +120,15 @@ type Options struct {
 	// been idle longest are removed first. By default there is no limit.
 	ProducersMax int
 
+	// OnceWindow is how long Producer.SendOnce remembers an id after its first call. Choose more than
+	// the time for which clients repeat a request. An id may be remembered longer, above all after a
+	// restart, so do not use it for another request. The default is 5 minutes.
+	OnceWindow time.Duration
+	// OnceIDsMax limits the number of ids that a topic can get within OnceWindow. Each takes at most
+	// 80 bytes of memory. At the limit, SendOnce refuses new ids with ErrTooManyIDs, and forgets none
+	// early. The default is 10 million.
+	OnceIDsMax int
+
 	// ErasureTime is the time within which a removed record is erased from all files of the
 	// directory. A longer time collects more removals for each erasure, so less is written. The
 	// default is 15 s, which is also the minimum.
@@ -214,6 +223,10 @@ func (o Options) validate() error {
 			o.Transactions.TimeoutMax, o.Transactions.Expiration, o.Transactions.AbortInterval, o.Transactions.ExpiryBatch, o.Transactions.StateRecords)
 	case o.ErasureTime != 0 && o.ErasureTime < catalog.DefaultErasureTime:
 		return bad("ErasureTime is %v, want 0 (default) or at least %v", o.ErasureTime, catalog.DefaultErasureTime)
+	case o.OnceWindow < 0 || o.OnceWindow > onceWindowMax:
+		return bad("OnceWindow is %v, want 0 (%v) or up to %v", o.OnceWindow, defaultOnceWindow, onceWindowMax)
+	case o.OnceIDsMax < 0:
+		return bad("OnceIDsMax is %d, want 0 (%d) or more", o.OnceIDsMax, defaultOnceIDsMax)
 	case o.ProducersMax < 0:
 		return bad("ProducersMax is %d, want 0 (no limit) or more", o.ProducersMax)
 	}

@@ -42,6 +42,9 @@ func (t *Turn) Lock(ctx context.Context) error {
 	return nil
 }
 
+// TryLock takes the turn if it is free, and reports whether it did.
+func (t *Turn) TryLock() bool { return !t.held.Swap(true) }
+
 // Unlock frees the turn.
 func (t *Turn) Unlock() {
 	if t.held.Store(false); t.waiters.Load() > 0 {

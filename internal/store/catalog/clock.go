@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"context"
 	"errors"
 	"io/fs"
 	"math"
@@ -11,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
@@ -92,6 +94,21 @@ func (f *clockFile) saveAfterGap() {
 	if f.clock.Since() != f.spanSaved {
 		f.save()
 	}
+}
+
+// SaveClockGap writes ClockFile if the clock has a new gap, without waiting for the next tick. Errors: log.ErrClosed,
+// that of ctx. A failed write is only reported as an event, because the file is optional.
+func (c *Catalog) SaveClockGap(ctx context.Context) error {
+	maintenance := c.tasks.upkeep[0] // It is the only other writer until Close.
+	if err := maintenance.Lock(ctx); err != nil {
+		return err
+	}
+	defer maintenance.Unlock()
+	if c.closed.Load() {
+		return log.ErrClosed
+	}
+	c.clock.saveAfterGap()
+	return nil
 }
 
 // save writes ClockFile. A failure is reported as an event and otherwise ignored.

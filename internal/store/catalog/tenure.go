@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"math"
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/partition/topic"
@@ -26,6 +27,27 @@ type Ending struct {
 // another one serves. On a node of a cluster, only a deletion ends it, because the node's next log may be a copy
 // with other records at the same offsets.
 func (t *Tenure) Ending() *Ending { return t.ending.Load() }
+
+// Latest follows the endings of a tenure. It returns the last tenure, and the offset below which that still has the
+// records of t. They are nil and 0 if the topic was deleted.
+func (t *Tenure) Latest() (latest *Tenure, kept int64) {
+	kept = math.MaxInt64
+	for t != nil {
+		ending := t.Ending()
+		if ending == nil {
+			break
+		}
+		t = ending.Next
+		kept = min(kept, ending.Kept)
+	}
+	return t, kept
+}
+
+// IsDeleted reports whether the topic of the tenure was deleted.
+func (t *Tenure) IsDeleted() bool {
+	latest, _ := t.Latest()
+	return latest == nil
+}
 
 // Tenure returns the present tenure of a partition. It fails as Partition does.
 func (r *registry) Tenure(tp topic.Partition) (*Tenure, error) {

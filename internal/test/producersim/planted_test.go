@@ -16,3 +16,14 @@ func TestPlanted(t *testing.T) {
 		return rig.Search{Histories: 20_000, Seed: rand.New(rand.NewPCG(3, 5)).Uint64}
 	})
 }
+
+// TestPlanted_SendOnce does the same for the histories of SendOnce.
+func TestPlanted_SendOnce(t *testing.T) {
+	runner.FindBugs(t, plant.RepeatedIDs, func(*testing.T, plant.Bug) rig.Search {
+		seed := uint64(0)
+		return rig.Search{Histories: 5000, Seed: func() uint64 {
+			seed += onceShare
+			return seed
+		}}
+	})
+}
