@@ -39,9 +39,9 @@ func (r *role) afterAppend(err error) error {
 //
 // fetch is the request if that is a Fetch, and otherwise nil.
 func (r *routing) vouch(fetch *kmsg.FetchRequest, resp kmsg.Response) kmsg.Response {
-	if fetched, ok := resp.(*fetchResponse); ok && fetched.elsewhere != nil {
+	fetched, isFetch := resp.(*fetchResponse)
+	if isFetch && fetched.elsewhere != nil {
 		r.refused = fetched.elsewhere
-		r.preferLeader(fetch, fetched)
 	}
 	failed, deposed := false, false
 	eachCode(resp, func(code *int16, _ **string) {
@@ -67,6 +67,9 @@ func (r *routing) vouch(fetch *kmsg.FetchRequest, resp kmsg.Response) kmsg.Respo
 				*text = &reason.Text
 			}
 		})
+	}
+	if isFetch {
+		r.preferLeader(fetch, fetched)
 	}
 	return r.nameLeader(resp)
 }

@@ -35,17 +35,20 @@ func (r *routing) isFromOwnRack(req kmsg.Request) bool {
 	return ok && fetch.Rack != "" && fetch.Rack == r.call.options.Rack
 }
 
-// preferLeader names the last known leader as the preferred replica when a follower refuses a Fetch from
-// its rack. While the leader epoch stays the same, franz-go ignores the error and asks this follower
-// again for 30 minutes. It does follow a preferred replica.
-func (r *routing) preferLeader(req kmsg.Request, resp *fetchResponse) {
-	if r.call.leads || !r.isFromOwnRack(req) {
+// preferLeader names the last known leader as the preferred replica for each partition that a follower refuses. While
+// the leader epoch stays the same, franz-go ignores most errors and asks this follower again for 30 minutes. It does
+// follow a preferred replica.
+//
+// Any client that names a rack may have been sent here, also by a node that took this one for the leader.
+func (r *routing) preferLeader(req *kmsg.FetchRequest, resp *fetchResponse) {
+	leader := r.cluster.look().lastLeader
+	if r.call.leads || req.Rack == "" || leader == r.call.topology.node() {
 		return
 	}
-	if leader := r.cluster.look().lastLeader; leader != r.call.topology.node() {
-		for i := range resp.Topics {
-			for k := range resp.Topics[i].Partitions {
-				resp.Topics[i].Partitions[k].PreferredReadReplica = leader
+	for i := range resp.Topics {
+		for k := range resp.Topics[i].Partitions {
+			if p := &resp.Topics[i].Partitions[k]; p.ErrorCode != errorcode.None {
+				p.PreferredReadReplica = leader
 			}
 		}
 	}
@@ -70,8 +73,8 @@ func (r *routing) hasPartitions(req *kmsg.FetchRequest) bool {
 	return true
 }
 
-// isTrueNearby reports whether a follower may answer a Fetch with a code. For all other errors the
-// client goes back to the leader.
+// isTrueNearby reports whether a follower may answer a Fetch with a code. It replaces all others by
+// NOT_LEADER_OR_FOLLOWER.
 func isTrueNearby(code int16) bool {
 	switch code {
 	case errorcode.OffsetOutOfRange, errorcode.OffsetNotAvailable, errorcode.FencedLeaderEpoch, errorcode.UnknownLeaderEpoch:
