@@ -1,10 +1,14 @@
 package broker
 
 import (
+	"context"
+	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"io"
+	"os"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -124,5 +128,103 @@ func TestParting_IdleClient(t *testing.T) {
 			c.parting.timer.Stop()
 		})
 		until(t, "the connection is closed", func() bool { return b.connections.Load() == 0 })
+	})
+}
+
+// unacknowledged returns a Produce with acks=0.
+func unacknowledged(t *testing.T, topic string) *kmsg.ProduceRequest {
+	req := produceOrders(zeros(t, batch.Plain, 10))
+	req.Acks = 0
+	req.Topics[0].Topic = topic
+	return req
+}
+
+// checkLearnsOfEnd calls end, and has the client write as soon as the broker's direction of the socket is closed. The
+// other direction must be closed too, because it would swallow the client's records.
+func checkLearnsOfEnd(t *testing.T, b *Broker, p *pipeline, end func(*conn)) {
+	socket := p.Conn
+	if secure, ok := socket.(*tls.Conn); ok {
+		socket = secure.NetConn()
+	}
+	frame := framed(unacknowledged(t, "orders"))
+	end(b.allConns()[0])
+	if _, err := io.Copy(io.Discard, socket); errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Fatal("the connection has not ended")
+	}
+	const writes = 20 // The first one causes a reset, which takes a moment to arrive.
+	for range writes {
+		if _, err := p.Write(frame); err != nil {
+			return
+		}
+		time.Sleep(time.Millisecond)
+	}
+	t.Errorf("%d writes have succeeded after the end", writes)
+}
+
+func awaitOrders(t *testing.T, b *Broker, end int64) {
+	until(t, "the records are stored", func() bool {
+		l, err := b.Store().Partition(oncelog.TopicPartition{Topic: "orders"})
+		return err == nil && l.Frontiers().LogEnd == end
+	})
+}
+
+// A writer with acks=0 never reads, so only a failed write shows it the end.
+func TestParting_WriterWithoutAcks(t *testing.T) {
+	t.Parallel()
+	for name, end := range map[string]func(*pipeline, *conn){
+		"the broker stops":     func(p *pipeline, c *conn) { p.t.Cleanup(closeInBackground(p.t, c.broker)) },
+		"a record is refused":  func(p *pipeline, _ *conn) { p.post(unacknowledged(p.t, "absent"), unacknowledged(p.t, "orders")) },
+		"a version is refused": func(p *pipeline, _ *conn) { p.post(&kmsg.ProduceRequest{Version: 99}) },
+		"the client stalls":    func(_ *pipeline, c *conn) { c.hangUp() },
+		"a request is overdue": func(_ *pipeline, c *conn) {
+			c.admitted.Add(1)
+			(&clustered{broker: c.broker}).endRequests(true)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withEachConnection(t, func(t *testing.T, b *Broker, p *pipeline) {
+				roundTrip[kmsg.Response](p, metadataOfTopic("orders"))
+				p.post(unacknowledged(t, "orders"), unacknowledged(t, "orders"))
+				awaitOrders(t, b, 2)
+				checkLearnsOfEnd(t, b, p, func(c *conn) { end(p, c) })
+			})
+		})
+	}
+}
+
+// The first request after a login is refused before the broker can see that it has acks=0.
+func TestParting_FirstRequestAfterLoginIsTooLarge(t *testing.T) {
+	t.Parallel()
+	o := Options{Listeners: []Listener{{SASL: []string{"PLAIN"}}}, Users: map[string]string{"alice": "secret"}}
+	b, err := Start(t.TempDir(), o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = b.Close(context.Background()) })
+	p := newPipeline(t, b)
+	if resp := p.beginLogin("PLAIN", "\x00alice\x00secret"); resp.ErrorCode != 0 {
+		t.Fatalf("the login has the code %d", resp.ErrorCode)
+	}
+	checkLearnsOfEnd(t, b, p, func(*conn) {
+		if _, err := p.Write(binary.BigEndian.AppendUint32(nil, 1<<30)); err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
+// A client that mixes both kinds of Produce has time for a recent response, but not for an old one.
+func TestParting_AcksThenNone(t *testing.T) {
+	withEachConnection(t, func(t *testing.T, b *Broker, p *pipeline) {
+		roundTrip[kmsg.Response](p, produceOrders(zeros(t, batch.Plain, 10)))
+		p.post(unacknowledged(t, "orders"))
+		awaitOrders(t, b, 2)
+		checkLearnsOfEnd(t, b, p, func(c *conn) {
+			c.parting.responded.Add(int64(time.Hour))
+			if c.readingTime() <= 0 {
+				t.Error("the client has no time to read a recent response")
+			}
+			c.parting.responded.Add(-int64(time.Hour + pipelinedSilenceMin))
+			c.hangUp()
+		})
 	})
 }

@@ -62,8 +62,8 @@ func (u *unread) atLeast() int {
 	return int(u.n)
 }
 
-// hasQueuedBytes reports whether the kernel has bytes of a socket that are unread or unsent. The socket may be nil.
-func hasQueuedBytes(socket syscall.RawConn) bool {
+// hasUnsentBytes reports whether the kernel has bytes of a socket that it has not sent yet. The socket may be nil.
+func hasUnsentBytes(socket syscall.RawConn) bool {
 	if socket == nil {
 		return false
 	}
@@ -73,5 +73,5 @@ func hasQueuedBytes(socket syscall.RawConn) bool {
 	_ = socket.Control(func(fd uintptr) {
 		_, _, _ = syscall.RawSyscall(syscall.SYS_IOCTL, fd, unsentBytes, uintptr(unsafe.Pointer(&unsent)))
 	})
-	return unsent > 0 || newUnread(socket).atLeast() > 0
+	return unsent > 0
 }

@@ -18,4 +18,4 @@ func newUnread(syscall.RawConn) *unread { return nil }
 
 func (*unread) atLeast() int { return 0 }
 
-func hasQueuedBytes(syscall.RawConn) bool { return false }
+func hasUnsentBytes(syscall.RawConn) bool { return false }

@@ -31,7 +31,8 @@ package broker
 //
 // Closing a socket with requests unread resets the connection, and the client loses responses. So the broker closes its
 // own direction first, and discards requests until the client closes too or 1.5 seconds have passed. Answering those
-// requests with errors would not end by itself, because a client sends another request for each response.
+// requests with errors would not end by itself, because a client sends another request for each response. A
+// connection on which no response may be unread closes at once, because a writer with acks=0 may never read.
 //
 // The broker does not wait for an idle client, because some notice the end only with their next request, and would
 // delay every stop. A client that is paused for long enough looks idle. It may lose responses, and then retries as it

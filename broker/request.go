@@ -57,6 +57,7 @@ func (q *request) handle(a *api, body []byte) error {
 		q.chargeRefused()
 		return err
 	}
+	q.conn.parting.note(a, req)
 	q.api, q.began = a, time.Now()
 	q.reply = q.dispatch(req)
 	q.charge(req, headerBytes+2+len(q.header.clientID)+len(body))
