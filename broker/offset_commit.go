@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -14,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/groups"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 )
 
 // The first versions that name topics by id.
@@ -27,8 +26,7 @@ const (
 func offsetCommit(c *call, req *kmsg.OffsetCommitRequest) reply {
 	expires := int64(0)
 	if req.RetentionTimeMillis >= 0 { // versions 2 to 4
-		now := time.Now().UnixMilli()
-		expires = now + min(req.RetentionTimeMillis, math.MaxInt64-now)
+		expires = owner.Inside(c.store).Offsets().ExpiryAfter(req.RetentionTimeMillis)
 	}
 	byID := req.Version >= offsetCommitByID
 	var offsets []oncelog.OffsetCommit

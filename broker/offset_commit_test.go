@@ -139,3 +139,15 @@ func TestOffsetCommit_RacesWithDeletion(t *testing.T) {
 		}
 	})
 }
+
+// The store of a node corrects a clock that is behind, so its time may be far ahead of the machine's.
+func TestOffsetCommit_RetentionCountsFromTimeOfStore(t *testing.T) {
+	t.Parallel()
+	b := startWithOrders(t, Options{Store: oncelog.Options{Now: func() time.Time { return time.Now().Add(48 * time.Hour) }}})
+	req := commitOrders("billing", 100, "")
+	req.Version, req.RetentionTimeMillis = 2, time.Hour.Milliseconds()
+	newPipeline(t, b).wantCode(req, errorcode.None)
+	if n, err := b.Store().Groups().Expire(t.Context()); n != 0 || err != nil {
+		t.Errorf("%d offsets have expired at once: %v", n, err)
+	}
+}

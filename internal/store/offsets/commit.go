@@ -23,6 +23,13 @@ type Published struct {
 	End       int64           // the commit is visible once the high watermark is here; -1: nothing was appended
 }
 
+// ExpiryAfter returns Commit.ExpireMs for an offset that is committed now and kept for some ms. The time must come from
+// the clock that stamps the commit, because Expire takes the difference of the two as the retention.
+func (s *Store) ExpiryAfter(ms int64) int64 {
+	now := s.o.Now().UnixMilli()
+	return now + min(ms, math.MaxInt64-now)
+}
+
 // Check returns a *CommitError if an offset cannot be committed.
 func (s *Store) Check(c *Commit) error {
 	bad := func(err error, format string, args ...any) error {
