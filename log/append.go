@@ -278,11 +278,13 @@ func (l *Log) appendLocked(a *Appended, r *request, d *batch.Draft) error {
 	}
 	r.safe = l.front.EndTarget()
 	end := r.safe.Offset
+	var seen int64
 	if r.header.Producer.ID >= 0 {
+		seen = l.steady()
 		var q producerstate.Request // A literal would be built elsewhere and copied, which stalls the processor.
 		q.Header, q.Marker, q.TV2 = &r.header, r.markerOrNil(), r.tv2
 		q.Origin, q.Guard = r.origin, r.guard
-		q.Refused, q.Now = &l.refusals, r.now
+		q.Refused, q.Now = &l.refusals, seen
 		verdict, err := l.table.Check(&q)
 		if err != nil || verdict.Kind != producerstate.Accept {
 			return l.answerUnstoredLocked(a, r, verdict, err)
@@ -302,14 +304,14 @@ func (l *Log) appendLocked(a *Appended, r *request, d *batch.Draft) error {
 	}
 	if err != nil {
 		if isRetried(err) {
-			l.rememberRejectedLocked(&r.header, r.now)
+			l.rememberRejectedLocked(&r.header)
 		}
 		return err
 	}
 	r.header.LeaderEpoch = l.epochs.Next()
 	data, err := l.storeLocked(at, &r.header, r.batch, d)
 	if err == nil {
-		err = l.applyLocked(&r.header, r.markerOrNil(), data, r.now)
+		err = l.applyLocked(&r.header, r.markerOrNil(), data, seen)
 	}
 	if err != nil {
 		if errors.Is(err, ErrFault) { // the bytes of the caller, so the log has not failed
@@ -342,7 +344,7 @@ func (l *Log) answerUnstoredLocked(a *Appended, r *request, verdict producerstat
 		return lackOriginal
 	}
 	if err == producerstate.ErrTooManyProducers {
-		l.rememberOverLimitLocked(r.header.Producer, r.header.BaseSequence, r.now)
+		l.rememberOverLimitLocked(r.header.Producer, r.header.BaseSequence)
 	}
 	if err != nil {
 		return err
@@ -353,15 +355,15 @@ func (l *Log) answerUnstoredLocked(a *Appended, r *request, verdict producerstat
 		return nil
 	}
 	l.metrics.duplicates.Add(1)
-	l.table.Retried(r.header.Producer.ID, r.now)
+	l.table.Retried(r.header.Producer.ID, l.steady())
 	*a = Appended{BaseOffset: verdict.FirstOffset, LastOffset: verdict.LastOffset, Timestamp: verdict.Timestamp, LogStart: start, Duplicate: true}
 	r.safe.Offset = a.LastOffset + 1
 	return nil
 }
 
 // applyLocked adds a stored batch to the indexes and the producer table, and publishes it. m is
-// its marker, if it has one, and data the result of storeLocked.
-func (l *Log) applyLocked(h *batch.Header, m *batch.Marker, data []byte, now int64) error {
+// its marker, if it has one, and data the result of storeLocked. seen is the steady time, if it has a producer.
+func (l *Log) applyLocked(h *batch.Header, m *batch.Marker, data []byte, seen int64) error {
 	s := l.active
 	if err := s.Index(segment.Entry{LastOffset: h.LastOffset(), MaxTimestamp: h.MaxTimestamp, Size: h.Size}); err != nil {
 		return err
@@ -374,10 +376,10 @@ func (l *Log) applyLocked(h *batch.Header, m *batch.Marker, data []byte, now int
 	case h.Producer.ID < 0:
 	case !h.IsControl():
 		l.refusals.Remove(h.Producer.ID)
-		l.table.ApplyData(h, now)
+		l.table.ApplyData(h, seen)
 	case m != nil:
 		l.refusals.Remove(h.Producer.ID)
-		if done, isDone := l.table.Apply(h, m, now); isDone {
+		if done, isDone := l.table.Apply(h, m, seen); isDone {
 			completed = &done
 		}
 	}

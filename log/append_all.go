@@ -126,7 +126,7 @@ func (h held) Skip(b batch.Batch) {
 	l, header := h.log, b.Header()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	l.rememberRejectedLocked(&header, l.coarse())
+	l.rememberRejectedLocked(&header)
 }
 
 // Acknowledge ends the append of a batch that Submit has published, as Append does, and sets s.Err

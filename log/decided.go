@@ -28,7 +28,7 @@ func (l *Log) showEnded(m batch.Marker) error {
 	h.BaseOffset = l.front.LogEnd() + int64(len(l.shown)) // after everything that is in the log
 	l.shown = append(l.shown, m)
 	l.shownEnded.Store(m.Producer.ID, nil)
-	done, ended := l.table.Apply(&h, &m, l.o.Now().UnixMilli())
+	done, ended := l.table.Apply(&h, &m, l.steady())
 	if segments := l.view.Load().segments; ended && !done.Commit && len(segments) > 0 {
 		err := segments[len(segments)-1].IndexAborted(index.AbortedTxn{ProducerID: done.ProducerID, First: done.First, Last: done.Last, LastStable: done.LastStable})
 		if err != nil {

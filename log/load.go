@@ -372,7 +372,7 @@ func (p *loader) beginReplay(listing *segment.Listing, head, limit int64) (r *re
 	r.table, r.at, err = p.log.newestSnapshot(listing, head, limit, func(at int64, cause error) {
 		r.bad = append(r.bad, Event{Kind: EventSnapshotBad, File: listing.SnapshotPath(at), From: at, Err: cause})
 	})
-	r.apply = replayer(r.table, r.at, math.MaxInt64, p.log.o.Now().UnixMilli(), r.end)
+	r.apply = replayer(r.table, r.at, math.MaxInt64, p.log.o.Clock.Steady(), r.end)
 	return r, err
 }
 

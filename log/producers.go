@@ -64,11 +64,11 @@ func (l *Log) Guard(p batch.Producer, baseSequence int32, tv2 bool) (g storage.G
 	if err := l.writable(); err != nil {
 		return 0, false, err
 	}
-	now := l.coarse()
+	now := l.steady()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	if !l.table.HasRoomFor(p.ID) {
-		l.rememberOverLimitLocked(p, baseSequence, now)
+		l.rememberOverLimitLocked(p, baseSequence)
 		return 0, false, producerstate.ErrTooManyProducers
 	}
 	g, needed = l.table.Verify(p, baseSequence, tv2, now)
@@ -80,7 +80,7 @@ func (l *Log) Guard(p batch.Producer, baseSequence int32, tv2 bool) (g storage.G
 // small steps, so that appends wait only briefly.
 func (l *Log) ExpireProducers() int {
 	idle := l.config.Load().ProducerExpiration
-	total := l.removeProducers(idle, l.o.Clock.Ago(idle), expiring)
+	total := l.removeProducers(idle, l.o.Clock.SteadyAgo(idle), expiring)
 	if total > 0 {
 		l.event(Event{Kind: EventProducersExpired, Count: total})
 	}
@@ -99,7 +99,7 @@ func (h held) LimitProducers(limit *producerstate.Limit) {
 }
 
 // ForgetProducers removes the producers that cannot retry a batch and have been idle for a time. before is
-// Clock.Ago of that time. It returns their number.
+// Clock.SteadyAgo of that time. It returns their number.
 func (h held) ForgetProducers(idle time.Duration, before int64) int {
 	return h.log.removeProducers(idle, before, forgetting)
 }
@@ -107,7 +107,7 @@ func (h held) ForgetProducers(idle time.Duration, before int64) int {
 // ExpireRefusals forgets the refused batches that will not be sent again, and returns the number of the others.
 func (h held) ExpireRefusals() int {
 	l := h.log
-	now := l.coarse()
+	now := l.steady()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	return l.refusals.Expire(now)
@@ -124,11 +124,11 @@ var (
 	forgetting = producerRemoval{(*producerstate.Table).ForgetRestored, (*producerstate.Table).Forget}
 )
 
-// removeProducers removes the producers that have been idle for a time. before is Clock.Ago of that time. It locks
+// removeProducers removes the producers that have been idle for a time. before is Clock.SteadyAgo of that time. It locks
 // appends for a limited number of producers at a time, and returns how many it removed.
 func (l *Log) removeProducers(idle time.Duration, before int64, remove producerRemoval) (total int) {
 	const piece = 1024
-	now := l.o.Now().UnixMilli()
+	now := l.o.Clock.Steady()
 	idleAtLoad := idle.Milliseconds() - l.lived()
 	if l.idle.loadedAt <= before { // Gaps of the clock within this run count in part, as for all other producers.
 		idleAtLoad = 0
@@ -147,8 +147,8 @@ func (l *Log) removeProducers(idle time.Duration, before int64, remove producerR
 
 // rememberOverLimitLocked records the batch of a producer for which the store has no room, so that its next batch
 // cannot overtake it when there is room again.
-func (l *Log) rememberOverLimitLocked(p batch.Producer, baseSequence int32, now int64) {
-	l.refusals.AddWithin(l.table.Limit(), &batch.Header{Producer: p, BaseSequence: baseSequence}, now)
+func (l *Log) rememberOverLimitLocked(p batch.Producer, baseSequence int32) {
+	l.refusals.AddWithin(l.table.Limit(), &batch.Header{Producer: p, BaseSequence: baseSequence}, l.steady())
 }
 
 // refusalsNow returns a copy of the refused batches that the log expects to be sent again, for
@@ -164,7 +164,7 @@ func (l *Log) refusalsNow() producerstate.Refusals {
 func (l *Log) rememberRejected(r *request, err error) error {
 	if r.header.Size != 0 && isRetried(err) {
 		l.appendMu.Lock()
-		l.rememberRejectedLocked(&r.header, l.coarse())
+		l.rememberRejectedLocked(&r.header)
 		l.appendMu.Unlock()
 	}
 	return err
@@ -174,14 +174,14 @@ func (l *Log) rememberRejected(r *request, err error) error {
 // it.
 func (l *Log) rememberUncertain(r *request) {
 	l.appendMu.Lock()
-	l.refusals.Add(&r.header, r.now)
+	l.refusals.Add(&r.header, l.steady())
 	l.appendMu.Unlock()
 }
 
 // rememberRejectedLocked records a batch if the log does not know its producer yet.
-func (l *Log) rememberRejectedLocked(h *batch.Header, now int64) {
+func (l *Log) rememberRejectedLocked(h *batch.Header) {
 	if _, known := l.table.Info(h.Producer.ID); !known {
-		l.refusals.Add(h, now)
+		l.refusals.Add(h, l.steady())
 	}
 }
 

@@ -24,7 +24,7 @@ import (
 // snapshot would let downtime, a wrong clock or a copy make a producer older, and its retry would be stored twice.
 type idleTimes struct {
 	// The moment at which the log was loaded.
-	loadedAt    int64 // wall time in ms
+	loadedAt    int64 // Clock.Steady
 	loadedLived int64 // Clock.Lived
 
 	savedAfter atomic.Int64                        // running time from then to the last save, in ms
@@ -55,7 +55,7 @@ func (l *Log) shortestIdle() time.Duration {
 // restoreIdleTimes gives the loaded producers their idle times. If the file is unusable, they count as just seen.
 func (p *loader) restoreIdleTimes() {
 	l := p.log
-	l.idle.loadedAt = l.o.Now().UnixMilli()
+	l.idle.loadedAt = l.o.Clock.Steady()
 	l.idle.loadedLived = l.o.Clock.Lived()
 	if l.o.ReadOnly || !p.plan.Listing.HasIdleTimes {
 		return
@@ -143,8 +143,7 @@ func (l *Log) saveIdleTimes() {
 
 // encodeIdleTimes returns the content of the file, or nil if no producer is idle.
 func (l *Log) encodeIdleTimes(lived int64) []byte {
-	spans := l.o.Clock.Spans()
-	current := spans[len(spans)-1]
+	current := l.o.Clock.SteadySpan()
 	f := producerstate.NewIdleFile(producerstate.Run{Lived: lived, From: current.From, To: current.To}, l.recoveryPoint)
 	file := f.Header()
 	var piece []byte // so that appends do not wait while the file grows

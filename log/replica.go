@@ -160,7 +160,7 @@ func (l *Log) storeRunLocked(raw []byte, h batch.Header, run *replicaRun, now in
 		err = l.writeLocked(at, raw, nil)
 	}
 	if err == nil {
-		err = l.applyReplicaLocked(raw, now, at)
+		err = l.applyReplicaLocked(raw, at)
 	}
 	if isTemporary(err) {
 		return err // what was applied before it stays
@@ -177,7 +177,7 @@ func (l *Log) storeRunLocked(raw []byte, h batch.Header, run *replicaRun, now in
 
 // applyReplicaLocked adds written batches to the indexes and the producer state one by
 // one, and publishes them.
-func (l *Log) applyReplicaLocked(raw []byte, now int64, at wal.Target) error {
+func (l *Log) applyReplicaLocked(raw []byte, at wal.Target) error {
 	for pos := 0; pos < len(raw); {
 		b, err := batch.Parse(raw[pos:])
 		if err != nil {
@@ -190,8 +190,12 @@ func (l *Log) applyReplicaLocked(raw []byte, now int64, at wal.Target) error {
 		if at == wal.TargetBuffer {
 			data, err = l.storeLocked(at, &h, b, nil)
 		}
+		var seen int64
+		if h.Producer.ID >= 0 {
+			seen = l.steady()
+		}
 		if err == nil {
-			err = l.applyLocked(&h, marker, data, now)
+			err = l.applyLocked(&h, marker, data, seen)
 		}
 		if err != nil {
 			return err

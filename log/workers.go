@@ -41,8 +41,9 @@ type Workers struct {
 
 	syncTimes latency.Average // of segments
 
-	clock      atomic.Int64 // ms, of the last Tick; 0: there was none
-	flushCount atomic.Int64 // of files of logs, for appends that no journal has
+	clock      atomic.Int64              // ms, of the last Tick; 0: there was none
+	ticked     atomic.Pointer[time.Time] // the machine's time at the last Tick, or nil
+	flushCount atomic.Int64              // of files of logs, for appends that no journal has
 
 	journal atomic.Pointer[wal.Journal] // nil until a log has joined it
 }
@@ -101,7 +102,10 @@ func (w *Workers) Run() {
 // read their own clock.
 //
 // Deprecated: only a store needs this.
-func (w *Workers) Tick(now time.Time) { w.clock.Store(now.UnixMilli()) }
+func (w *Workers) Tick(now time.Time) {
+	w.clock.Store(now.UnixMilli())
+	w.ticked.Store(new(time.Now()))
+}
 
 // Close stops the goroutines and waits for them. Close the logs afterwards: their Close
 // does the remaining work.
@@ -166,6 +170,17 @@ func (l *Log) coarse() int64 {
 		}
 	}
 	return l.o.Now().UnixMilli()
+}
+
+// steady is coarse for the steady time of package clock. The producer table and the refusals get no other time, so that
+// a wrong wall clock cannot make the log forget a producer.
+func (l *Log) steady() int64 {
+	if l.o.Workers != nil {
+		if t := l.o.Workers.ticked.Load(); t != nil {
+			return l.o.Clock.SteadyAt(*t)
+		}
+	}
+	return l.o.Clock.Steady()
 }
 
 // memoryWork is the part of Workers for write buffers. It writes them to the segments in large pieces while

@@ -43,6 +43,7 @@ type Clock struct {
 	lived   int64      // running time since New, in ms; used unless now is the machine's clock
 	last    time.Time  // reading at the last update
 	spans   []Span     // oldest first; the last one is current
+	steady  []Span     // the same in steady time, for this run only; used unless now is the machine's clock
 }
 
 // New returns a clock without gaps in the past. If now is nil, it uses the machine's
@@ -53,7 +54,8 @@ func New(now func() time.Time) *Clock {
 		now = time.Now
 	}
 	t := now()
-	return &Clock{now: now, machine: machine, began: t, last: t, spans: []Span{{math.MinInt64, t.UnixMilli()}}}
+	return &Clock{now: now, machine: machine, began: t, last: t, spans: []Span{{math.MinInt64, t.UnixMilli()}},
+		steady: []Span{{math.MinInt64, 0}}}
 }
 
 // Resume continues with the spans of an earlier run. The time between its end and now is
@@ -74,7 +76,7 @@ func (c *Clock) Resume(earlier []Span) {
 		c.spans = append(c.spans, Span{now, now})
 	}
 	c.spans[0].From = math.MinInt64
-	c.forgetLocked()
+	c.spans = withoutOldest(c.spans)
 }
 
 // Spans returns the spans for Resume in the next run.
@@ -134,20 +136,32 @@ func (c *Clock) lookLocked() {
 		if !c.machine { // how much of it was running time is unknown
 			lived = min(lived, slack/gapShare)
 		}
-		c.lived += lived
-		c.spans = append(c.spans, Span{wall - lived, wall})
-		c.forgetLocked()
+		c.spans = withoutOldest(append(c.spans, Span{wall - lived, wall}))
+		c.liveLocked(skippedBefore(c.spans, len(c.spans)-1), lived)
 		return
 	}
-	c.lived += max(wall-current.To, 0)
+	c.liveLocked(0, max(wall-current.To, 0))
 	current.From, current.To = min(current.From, wall), wall
 }
 
-func (c *Clock) forgetLocked() {
-	if n := len(c.spans) - spansMax; n > 0 {
-		c.spans = append(c.spans[:0], c.spans[n:]...)
-		c.spans[0].From = math.MinInt64
+// withoutOldest drops the spans beyond spansMax, in place.
+func withoutOldest(spans []Span) []Span {
+	if n := len(spans) - spansMax; n > 0 {
+		spans = append(spans[:0], spans[n:]...)
+		spans[0].From = math.MinInt64
 	}
+	return spans
+}
+
+// skippedBefore returns the wall time that was skipped before a span other than the first. A clock that only returns
+// to where it was before the previous step skips nothing. Otherwise a machine that gets its time after each boot would
+// make all data old in ten boots.
+func skippedBefore(spans []Span, i int) int64 {
+	reached := spans[i-1].To
+	if i > 1 {
+		reached = max(reached, spans[i-2].To)
+	}
+	return max(spans[i].From-reached, 0)
 }
 
 // Ago returns the wall time, in ms, at which something is exactly age old in running
@@ -175,7 +189,7 @@ func ago(spans []Span, age time.Duration) int64 {
 			return min(least, s.To-left)
 		}
 		least, left = min(least, s.From-1), left-(s.To-s.From)
-		gap := min(max(s.From-spans[i-1].To, 0), gapMax)
+		gap := min(skippedBefore(spans, i), gapMax)
 		if left <= gap {
 			return min(least, s.From-left)
 		}

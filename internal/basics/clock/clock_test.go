@@ -133,3 +133,30 @@ func TestSpans_Bounded(t *testing.T) {
 		t.Errorf("%d spans, at most %d are kept", n, spansMax)
 	}
 }
+
+// TestSteadyAgo: no correction, earlier run or step of the clock makes a stamp in steady time old.
+func TestSteadyAgo(t *testing.T) {
+	w := newWall()
+	right := New(w.now)
+	right.Resume(nil)
+	reading := right.Reading()
+	w.t = w.t.Add(-400 * day)
+	c := New(w.now)
+	stamp := c.Steady()
+	c.Resume(UnknownPast())
+	c.Compare([]Peer{{Reading: reading}, {Reading: reading}}, 2)
+	for range 20 {
+		w.t = w.t.Add(400 * day)
+		c.Look()
+		w.t = w.t.Add(-400 * day)
+		c.Look()
+	}
+	w.live(c, 21*hour) // The first step counts for a tenth.
+	if stamp <= c.SteadyAgo(day) {
+		t.Errorf("a day old after 21 hours; spans %v", c.steady)
+	}
+	w.live(c, hour)
+	if stamp > c.SteadyAgo(day) {
+		t.Errorf("not a day old after 22 hours and a gap; spans %v", c.steady)
+	}
+}

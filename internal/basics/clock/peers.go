@@ -133,8 +133,11 @@ func (c *Clock) Correct(wall int64) int64 {
 	return wall
 }
 
-// Time returns the corrected wall time. It takes no lock.
+// Time returns the corrected wall time. It takes no lock, unless New had a clock function.
 func (c *Clock) Time() time.Time {
+	if !c.machine { // The result may become a timestamp, so Ago must know of a step before it.
+		c.Look()
+	}
 	t := c.now()
 	if corrected := c.Correct(t.UnixMilli()); corrected != t.UnixMilli() {
 		return time.UnixMilli(corrected)

@@ -18,9 +18,8 @@ type CompletedTxn struct {
 // appends, call it after Check and the write. When reading a log, call it without Check.
 // m is the marker of a control batch, if it has one. Apply accepts every batch.
 //
-// now is the time in ms at which the producer was last seen, for expiration. For appends
-// it is the log's clock. When reading a log it is the time at which the batch was
-// written, as far as known, and never later than the clock that Expire uses.
+// now is the time in ms at which the producer was last seen, for expiration. It is of
+// the clock that Expire uses, which need not show the time of day.
 //
 // Apply returns the transaction that the batch ended, if any. It allocates nothing in
 // steady state.

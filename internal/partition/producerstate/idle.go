@@ -47,7 +47,7 @@ func (e *entry) restoredIdle() (int64, bool) {
 // Run describes the time since a table was loaded, in ms.
 type Run struct {
 	Lived    int64 // running time since then
-	From, To int64 // the wall time since the last gap of the clock; To is now
+	From, To int64 // the time of the table since the last gap of its clock; To is now
 }
 
 // idle returns a lower bound of the running time since the entry was last used.

@@ -32,7 +32,7 @@ func (c *Catalog) forgetProducers() (changed []*partition) {
 	for more := true; more && limit.IsCrowded(); {
 		idle = max((idle / 2).Truncate(time.Millisecond), least)
 		more = idle > least
-		before := c.o.Log.Clock.Ago(idle)
+		before := c.o.Log.Clock.SteadyAgo(idle)
 		for _, p := range partitions {
 			if own(p.log).ForgetProducers(idle, before) > 0 {
 				changed = append(changed, p)

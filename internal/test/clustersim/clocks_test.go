@@ -21,7 +21,7 @@ func (h *history) skewClock(p *process) {
 		return
 	}
 	h.counts.SkewedClocks++
-	p.skew = pick(h.world, []time.Duration{time.Minute, time.Hour, 400 * day}) * pick(h.world, []time.Duration{1, -1})
+	p.skew = pick(h.world, []time.Duration{time.Minute, time.Hour, 2 * day, 30 * day, 400 * day}) * pick(h.world, []time.Duration{1, -1})
 	h.note("the clock of node %d is wrong by %v", p.number, p.skew)
 	if h.chance(0.5) {
 		h.restart(p)
@@ -139,6 +139,54 @@ func TestClocks_LeaderStampsNothingBeforeItKnowsTheTime(t *testing.T) {
 		w.storeWeek(0)
 		w.startAll()
 		w.expireWeek(leader.machine, 1)
+	})
+}
+
+// A node loads its producers before it has heard the other nodes, so its clock is not corrected yet.
+func TestClocks_NodeThatStartsWithWrongClockRecognizesRetries(t *testing.T) {
+	for _, skew := range []time.Duration{-2 * day, -400 * day, 400 * day} {
+		t.Run(skew.String(), func(t *testing.T) {
+			play(t, func(w *world) {
+				_, writer := running3(w)
+				w.awaitSync()
+				wrong := w.machines[0]
+				wrong.process.stop()
+				wrong.skew = skew
+				w.startAll()
+				for range 2 { // with the wrong clock, and after it was set
+					w.lead(wrong)
+					w.do("expire", func(s *oncelog.Store) error { return expireAll(s, events[:]...) })
+					writer.retryLast(func(r request) oncelog.Appended { return insist(w, "retry", r.send) })
+					wrong.skew = 0
+					w.sleep(5 * time.Second)
+				}
+			})
+		})
+	}
+}
+
+// Producers do expire on a node whose clock stays wrong.
+func TestClocks_ProducersExpireUnderWrongClock(t *testing.T) {
+	play(t, func(w *world) {
+		w.configure = func(o *node.Options) { o.Store.ProducerExpiration = 10 * time.Second }
+		w.build(3)
+		wrong := w.machines[0]
+		wrong.skew = -400 * day
+		w.startAll()
+		newModel(w).newProducer("writer").writeSome(1)
+		w.lead(wrong)
+		w.sleep(11 * time.Second)
+		w.do("expire", func(s *oncelog.Store) error {
+			l, err := s.Partition(events[0])
+			if err != nil {
+				return err
+			}
+			l.ExpireProducers()
+			if left := l.Producers(); len(left) > 0 {
+				w.fail("the node has kept the producers %+v", left)
+			}
+			return nil
+		})
 	})
 }
 

@@ -1,0 +1,58 @@
+package clock
+
+import (
+	"math"
+	"time"
+)
+
+// State that exists only in memory, such as the last use of a producer, is stamped with steady time. Steady time is
+// counted in ms from New, never goes back, and does not depend on Resume or Compare. Wall time would not do, because
+// a node loads that state before it can know that its clock is behind. Its stamps would then be old by the clocks of
+// the majority.
+//
+// On the machine's clock, steady time is running time. A clock function has no monotonic reading, so a gap in it may
+// have been running time. Steady time then skips the gap, which counts in part as it does for Ago.
+
+// Steady returns the steady time.
+func (c *Clock) Steady() int64 { return c.SteadySpan().To }
+
+// SteadyAt returns the steady time at a recent result of time.Now, without reading the machine's clock again. With a
+// clock function it is the same as Steady.
+func (c *Clock) SteadyAt(t time.Time) int64 {
+	if c.machine {
+		return t.Sub(c.began).Milliseconds()
+	}
+	return c.Steady()
+}
+
+// SteadySpan returns the steady time since its last gap. The span ends now.
+func (c *Clock) SteadySpan() Span {
+	if c.machine {
+		return Span{math.MinInt64, c.Lived()}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lookLocked()
+	return c.steady[len(c.steady)-1]
+}
+
+// SteadyAgo is Ago for stamps in steady time. The other nodes of a cluster have no part in it.
+func (c *Clock) SteadyAgo(age time.Duration) int64 {
+	if c.machine {
+		return c.Lived() - age.Milliseconds()
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lookLocked()
+	return ago(c.steady, age)
+}
+
+// liveLocked adds a gap, which may be 0, and then running time.
+func (c *Clock) liveLocked(gap, lived int64) {
+	if gap > 0 {
+		from := c.steady[len(c.steady)-1].To + gap
+		c.steady = withoutOldest(append(c.steady, Span{from, from}))
+	}
+	c.steady[len(c.steady)-1].To += lived
+	c.lived += lived
+}
