@@ -2,14 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"expvar"
-	"fmt"
-	"io"
-	"net/http"
-	"net/http/httptest"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -18,7 +10,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 )
 
-// This file has the guide's code for producer ids, another protocol and metrics, and its tests.
+// This file has the guide's code for producer ids, and its test.
 
 // Append accepts non-transactional batches with ids that the coordinator has not assigned, such as those that you
 // mirror from another broker. But a partition recognizes duplicates by id, epoch and sequence numbers alone. If a local
@@ -46,65 +38,6 @@ func mirror(ctx context.Context, store *oncelog.Store, ids map[int64]int64, tp o
 	b.Stamp(0, batch.None) // The partition assigns the offsets and the leader epoch.
 	_, err := store.Append(ctx, tp, b, oncelog.AppendOptions{})
 	return err
-}
-
-// post stores the body of a request as a record, and responds with its offset.
-func post(producer *oncelog.Producer, w http.ResponseWriter, r *http.Request) error {
-	value, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 1<<20))
-	if err != nil {
-		return err
-	}
-	acks, err := producer.SendAndWait(r.Context(), r.PathValue("topic"), oncelog.Message{Value: value})
-	if err != nil {
-		return err
-	}
-	offset, err := acks[0].Wait(r.Context()) // It returns at once, because the record is durable.
-	if err != nil {
-		return err
-	}
-	_, err = fmt.Fprintln(w, offset)
-	return err
-}
-
-// get responds with up to 100 records from an offset on. It waits for the first one.
-func get(store *oncelog.Store, w http.ResponseWriter, r *http.Request) error {
-	offset, err := strconv.ParseInt(r.FormValue("offset"), 10, 64)
-	if err != nil {
-		return err
-	}
-	reader, err := store.NewReader(oncelog.ReaderOptions{
-		Partitions: []oncelog.TopicPartition{{Topic: r.PathValue("topic")}},
-		Start:      oncelog.AtOffset(offset),
-		Isolation:  oncelog.ReadCommitted,
-	})
-	if err != nil {
-		return err
-	}
-	defer reader.Close()
-	records, err := reader.Poll(r.Context(), 100)
-	if err != nil {
-		return err
-	}
-	for _, record := range records {
-		if _, err := fmt.Fprintf(w, "%d %q\n", record.Offset, record.Value); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// metricsOf returns a variable for expvar.Publish, which shows it at /debug/vars.
-func metricsOf(store *oncelog.Store) expvar.Func {
-	return func() any {
-		m := store.Metrics()
-		return map[string]any{
-			"appended_bytes":       m.AppendedBytes,
-			"unhealthy_partitions": m.Refused + m.Latched + m.Damaged,
-			"disk_full":            m.Full,
-			"journal_failed":       m.JournalErr != nil,
-			"ongoing_transactions": store.Transactions().Metrics().Ongoing,
-		}
-	}
 }
 
 var orders = oncelog.TopicPartition{Topic: "orders"}
@@ -149,50 +82,5 @@ func TestGuide_Mirror(t *testing.T) {
 	}
 	if got, want := strings.Join(values, " "), "local first second plain"; got != want {
 		t.Errorf("the partition has %q, want %q", got, want)
-	}
-}
-
-func TestGuide_HTTP(t *testing.T) {
-	ctx, store := t.Context(), newStore(t)
-	producer := must(store.NewProducer(ctx, oncelog.ProducerOptions{}))
-	defer producer.Close(ctx)
-	serve := func(ctx context.Context, method, topic, query, body string) (string, error) {
-		w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, method, "/"+query, strings.NewReader(body))
-		r.SetPathValue("topic", topic)
-		var err error
-		if method == http.MethodPost {
-			err = post(producer, w, r)
-		} else {
-			err = get(store, w, r)
-		}
-		return w.Body.String(), err
-	}
-	for i, value := range []string{"apples", "pears", "plums"} {
-		if got, err := serve(ctx, http.MethodPost, "orders", "", value); err != nil || got != fmt.Sprintln(i) {
-			t.Errorf("POST returns %q and %v, want offset %d", got, err, i)
-		}
-	}
-	if got, err := serve(ctx, http.MethodGet, "orders", "?offset=1", ""); err != nil || got != "1 \"pears\"\n2 \"plums\"\n" {
-		t.Errorf("GET returns %q and %v", got, err)
-	}
-	if _, err := serve(ctx, http.MethodPost, "unknown", "", "figs"); !errors.Is(err, oncelog.ErrUnknownPartition) {
-		t.Errorf("POST to an unknown topic returns %v", err)
-	}
-	short, cancel := context.WithTimeout(ctx, 10*time.Millisecond)
-	defer cancel()
-	if _, err := serve(short, http.MethodGet, "orders", "?offset=3", ""); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("GET at the end of the partition returns %v", err)
-	}
-}
-
-func TestGuide_Metrics(t *testing.T) {
-	store := newStore(t)
-	variable := metricsOf(store)
-	b := batchOf(batch.NoProducer, batch.None, "apples")
-	must(store.Append(t.Context(), orders, b, oncelog.AppendOptions{}))
-	var got map[string]any
-	check(json.Unmarshal([]byte(variable.String()), &got))
-	if got["appended_bytes"] != float64(len(b)) || got["unhealthy_partitions"] != 0.0 || got["journal_failed"] != false {
-		t.Errorf("the metrics are %v after an append of %d bytes", got, len(b))
 	}
 }

@@ -21,7 +21,7 @@ var layers = []layer{
 	{"Partition", []string{"log"}},
 	{"Parts of a store", []string{"internal/store"}},
 	{"Services of a store", []string{"internal/tier", "internal/share", "internal/fsck", "txn"}},
-	{"Library", []string{"", "txn/sqltx"}},
+	{"Library", []string{"", "txn/sqltx", "txn/examples"}},
 	{"Cluster", []string{"internal/cluster", "cluster"}},
 	{"Broker", []string{"broker"}},
 	{"Benchmarks", []string{"internal/measure", "bench"}},
@@ -63,7 +63,7 @@ var prohibitions = []prohibition{
 		reason: "a pure state machine does no I/O, and gets the time from its caller",
 	},
 	{
-		from:   []string{"broker/examples", "cluster/examples", "txn/sqltx"},
+		from:   []string{"broker/examples", "cluster/examples", "txn/examples", "txn/sqltx"},
 		to:     []string{"internal/basics", "internal/vfs", "internal/partition", "internal/store", "internal/tier", "internal/share", "internal/fsck", "internal/cluster"},
 		reason: "it shows what a program can do with the public API",
 	},

@@ -1,0 +1,144 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+	"unicode/utf8"
+
+	"github.com/oncelog/oncelog"
+)
+
+const (
+	nameBytesMax = 200
+	// lateness is how long a record may take from its timestamp until it is stored, and still find its partner.
+	lateness = 5 * time.Second
+)
+
+// receipt is the outcome of an order. Each order and each payment is part of exactly one receipt.
+type receipt struct {
+	Order   string `json:"order"`
+	Status  string `json:"status"` // "paid", "unpaid", "unordered", or "invalid"
+	Ordered uint32 `json:"ordered,omitempty"`
+	Paid    uint32 `json:"paid,omitempty"`
+}
+
+// half is an order or a payment that waits for its partner. It shares no memory with its record, which is valid only
+// until the handler returns.
+type half struct {
+	Topic string
+	Cents uint32
+	Milli int64 // the record's timestamp
+}
+
+func (h half) time() time.Time { return time.UnixMilli(h.Milli) }
+
+// parse returns the amount of an order or a payment.
+func parse(key, value []byte) (cents uint32, err error) {
+	if len(key) == 0 || len(key) > nameBytesMax || !utf8.Valid(key) {
+		return 0, fmt.Errorf("the name of an order must be a text of 1 to %d bytes", nameBytesMax)
+	}
+	n, err := strconv.ParseUint(string(value), 10, 32)
+	if err != nil { // Its text would quote the whole value.
+		return 0, errors.New("the amount must be a whole number of cents")
+	}
+	return uint32(n), nil
+}
+
+// joiner matches orders with their payments. It has one worker, so its state needs no lock. Every change of the state is
+// also sent to the topic "waiting", in the transaction that has the receipts and the positions in the inputs.
+type joiner struct {
+	window  time.Duration
+	waiting map[string]half
+}
+
+func join(ctx context.Context, store *oncelog.Store, window time.Duration) error {
+	j := &joiner{window: window, waiting: map[string]half{}}
+	return store.RunPipeline(ctx, oncelog.PipelineOptions{
+		Group: "join", Topic: "orders", MoreTopics: []string{"payments"},
+		Load: func(ctx context.Context) error { return store.ReadTopic(ctx, "waiting", j.load) },
+		Tick: j.closeWindows,
+	}, j.handle)
+}
+
+func (j *joiner) load(r *oncelog.Record) error {
+	var h half
+	if r.Value == nil || json.Unmarshal(r.Value, &h) != nil { // The key was deleted, or another program has written it.
+		delete(j.waiting, string(r.Key))
+		return nil
+	}
+	j.waiting[string(r.Key)] = h
+	return nil
+}
+
+// handle gets the records of both inputs in no common order, so it compares their timestamps.
+func (j *joiner) handle(_ context.Context, r *oncelog.Record, out *oncelog.Output) error {
+	cents, err := parse(r.Key, r.Value)
+	if err != nil { // Returning the error would stop the pipeline at this record for good.
+		return sendJSON(out, "receipts", "", receipt{Order: fmt.Sprintf("%s at offset %d", r.Topic, r.Offset), Status: "invalid"})
+	}
+	order := string(r.Key)
+	this := half{Topic: r.Topic, Cents: cents, Milli: r.Timestamp}
+	other, found := j.waiting[order]
+	switch {
+	case !found:
+		return j.keep(out, order, this)
+	case other.Topic != this.Topic && this.time().Sub(other.time()).Abs() <= j.window:
+		return errors.Join(settle(out, order, this, other), j.forget(out, order))
+	case this.Milli < other.Milli:
+		return settle(out, order, this)
+	}
+	return errors.Join(settle(out, order, other), j.keep(out, order, this))
+}
+
+// closeWindows gives up waiting for partners. After a restart, caughtUp stays behind the backlog, as the clock would not.
+func (j *joiner) closeWindows(_ context.Context, _ int, caughtUp time.Time, out *oncelog.Output) error {
+	for order, h := range j.waiting {
+		if caughtUp.Sub(h.time()) <= j.window+lateness {
+			continue
+		}
+		if err := errors.Join(settle(out, order, h), j.forget(out, order)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (j *joiner) keep(out *oncelog.Output, order string, h half) error {
+	j.waiting[order] = h
+	return sendJSON(out, "waiting", order, h)
+}
+
+func (j *joiner) forget(out *oncelog.Output, order string) error {
+	delete(j.waiting, order)
+	return out.Send("waiting", oncelog.Message{Key: []byte(order)})
+}
+
+// settle sends the receipt for one half or for both.
+func settle(out *oncelog.Output, order string, halves ...half) error {
+	r := receipt{Order: order}
+	for _, h := range halves {
+		if h.Topic == "orders" {
+			r.Status = "unpaid"
+			r.Ordered = h.Cents
+		} else {
+			r.Status = "unordered"
+			r.Paid = h.Cents
+		}
+	}
+	if len(halves) == 2 {
+		r.Status = "paid"
+	}
+	return sendJSON(out, "receipts", order, r)
+}
+
+func sendJSON(out *oncelog.Output, topic, key string, value any) error {
+	text, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+	return out.Send(topic, oncelog.Message{Key: []byte(key), Value: text})
+}
