@@ -3,8 +3,10 @@ package log
 import (
 	"bytes"
 	"errors"
+	"io/fs"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -12,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -178,7 +181,7 @@ func TestIndexes_FilesAreReadOnDemand(t *testing.T) {
 	if n := counted.Count(faultfs.Open, faultfs.Map); n > 0 {
 		t.Errorf("a reader near the end has opened or mapped %d files", n)
 	}
-	b.checkRound(30)
+	b.checkRounds()
 	loads := counted.Count(faultfs.Open)
 	b.checkRounds()
 	if opens, closes := counted.Count(faultfs.Open), counted.Count(faultfs.Close); opens != loads || closes != opens {
@@ -194,6 +197,95 @@ func TestIndexes_FilesAreReadOnDemand(t *testing.T) {
 		}
 	}
 	b.checkRound(30)
+}
+
+// closeIdle lets the log be without a reader for some minutes.
+func (b denseBed) closeIdle() {
+	for minute := range int64(3) {
+		b.o.Files.CloseIdle((minute + 1) * time.Minute.Milliseconds())
+	}
+}
+
+// indexBytesRead returns how many bytes of index files do reads.
+func indexBytesRead(fsys *faultfs.FS, do func()) (n int64) {
+	fsys.SetPlan(faultfs.Plan{Hook: func(op faultfs.Op) error {
+		if op.Kind == faultfs.Read && strings.HasSuffix(op.Name, "index") {
+			n += op.Size
+		}
+		return nil
+	}})
+	do()
+	fsys.SetPlan(faultfs.Plan{})
+	return n
+}
+
+func TestIndexes_RareReadTakesFewEntries(t *testing.T) {
+	for _, isSealed := range []bool{false, true} {
+		b := newDenseBed(t)
+		if isSealed {
+			succeed(t, b.l.Roll())
+		}
+		counted := b.countFiles()
+		b.checkRound(30)
+		b.closeIdle()
+		if n := indexBytesRead(counted, func() { b.checkRound(1500) }); n > 12<<10 {
+			t.Errorf("sealed %v: a rare read takes %d bytes of the indexes", isSealed, n)
+		}
+		b.closeIdle()
+		b.checkRounds()
+	}
+}
+
+func TestIndexes_CheckpointKeepsLoadedEntries(t *testing.T) {
+	b := newDenseBed(t)
+	counted := b.countFiles()
+	b.checkRound(30)
+	b.appendRounds(400)
+	b.checkpoint()
+	if n := indexBytesRead(counted, func() { b.checkRound(30) }); n > 0 {
+		t.Errorf("after a checkpoint, the reader takes %d bytes of the indexes again", n)
+	}
+}
+
+// stampKeeper hides changes of files, as a disk does that returns wrong bytes.
+type stampKeeper struct{ vfs.FS }
+
+type unchangedInfo struct{ fs.FileInfo }
+
+func (unchangedInfo) ModTime() time.Time { return time.Time{} }
+
+func (k stampKeeper) Stat(name string) (fs.FileInfo, error) {
+	info, err := k.FS.Stat(name)
+	return unchangedInfo{info}, err
+}
+
+func TestIndexes_SealedFileDamagedAfterItsCheck(t *testing.T) {
+	sample.Slow(t)
+	for _, extension := range []string{".index", ".timeindex", ".txnindex"} {
+		for _, isHidden := range []bool{false, true} {
+			b := newDenseBed(t)
+			succeed(t, b.l.Roll())
+			if isHidden {
+				b.o.FS = stampKeeper{b.fs}
+			}
+			b.reopen()
+			b.checkRound(30)
+			b.closeIdle()
+			f, err := b.fs.OpenFile(b.pathOf(0, extension), os.O_RDWR, 0)
+			succeed(t, err)
+			_, err = f.WriteAt(bytes.Repeat([]byte{0, 0, 0, 1}, 200), 340)
+			succeed(t, errors.Join(err, f.Close()))
+			b.checkRound(3 * (denseRounds - 1))
+			isRebuilt := func(e Event) bool { return e.Kind == EventIndexRebuilt }
+			if isHidden && slices.ContainsFunc(b.events, isRebuilt) {
+				t.Errorf("%s: a read has checked entries again that it does not need", extension)
+			}
+			b.checkRounds()
+			if (!isHidden || extension == ".txnindex") && !slices.ContainsFunc(b.events, isRebuilt) {
+				t.Errorf("%s: no event reports the damage", extension)
+			}
+		}
+	}
 }
 
 func TestIndexes_FileDamagedUnderOpenLog(t *testing.T) {

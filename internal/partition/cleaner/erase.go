@@ -184,7 +184,7 @@ func (e *erasure) copyBatch(s *source, b batch.Batch) (more bool, err error) {
 		err = e.last().Append(out)
 	}
 	if err == nil && b.IsControl() {
-		if entry, aborted := abortedAt(s.handle.Txns, b.BaseOffset()); aborted {
+		if entry, aborted := abortedAt(s.txns, b.BaseOffset()); aborted {
 			err = e.last().AddAborted(entry)
 		}
 	}

@@ -97,7 +97,7 @@ func (g *group) batch(s *source, b batch.Batch) (more bool, err error) {
 	f := &g.run.filter
 	entry, indexed := index.AbortedTxn{}, false
 	if b.IsControl() && (f.isEnding(b) || b.BaseOffset() >= f.end) {
-		entry, indexed = abortedAt(s.handle.Txns, b.BaseOffset())
+		entry, indexed = abortedAt(s.txns, b.BaseOffset())
 	}
 	out, err := f.apply(b, s.Segment == g.last && s.pos+int64(len(b)) == s.size)
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/storage"
@@ -27,6 +28,7 @@ func (r *run) newScan(s *State) scan { return scan{run: r, state: s, next: -1, e
 type source struct {
 	*segment.Segment
 	handle *segment.Handle
+	txns   *index.Txn
 	size   int64
 	pos    int64 // of the current batch
 }
@@ -62,6 +64,10 @@ func (c *scan) segment(i int, each func(*source, batch.Batch) (bool, error)) (mo
 		return false, err
 	}
 	defer s.handle.Release() // it was only read
+	s.txns, err = s.handle.AllTxns()
+	if err != nil {
+		return false, err
+	}
 	s.size, c.next = s.Size(), s.Base
 	until := int64(math.MaxInt64)
 	if i+1 < len(c.state.Segments) {

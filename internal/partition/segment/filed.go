@@ -1,7 +1,6 @@
 package segment
 
 import (
-	"errors"
 	"hash/crc32"
 	"math"
 	"sync"
@@ -12,25 +11,28 @@ import (
 )
 
 // filed stands for the oldest entries of an unsealed segment, which only its index files have. A Handle has one for the
-// offset and time index, and one for the transaction index. It is nil while memory has all entries.
+// offset and time index, and one for the transaction index. It is nil while memory has all entries. A sealed segment
+// that was opened again has one for its whole transaction index.
 //
-// The first lookup of such an entry loads them as those of a sealed segment are loaded, and Files unloads them when
-// they are no longer used. They take no descriptor. The checksums come from the entries in memory, so a damaged file is
-// always noticed, and its entries are then rebuilt from the log. It is safe for concurrent use.
+// A lookup loads only the block that it needs, which takes neither a descriptor nor a mapping. The checksums come from
+// the entries in memory, so damage is noticed before an entry is used. The entries are then rebuilt from the log. It
+// is safe for concurrent use.
 type filed struct {
 	filedEntries
-	segment *Segment
+	segment  *Segment
+	isSealed bool
 
-	loaded atomic.Pointer[Handle] // has only indexes
-	used   atomic.Bool            // used since the last check of Files
-	ended  atomic.Bool            // The segment has replaced it, so it stays loaded only during a use.
-	loadMu sync.Mutex             // held while the entries are loaded
+	rebuilt atomic.Pointer[indexes] // all entries, if a file is damaged
+	used    atomic.Bool             // rebuilt was used since the last check of Files
+	ended   atomic.Bool             // The segment has replaced it, so it keeps no rebuilt entries.
+	loadMu  sync.Mutex              // held while all entries are loaded
 }
 
 // filedEntries describes the entries of a filed. It is immutable.
 type filedEntries struct {
-	count [KindSnapshot]int
-	sum   [KindSnapshot]uint32
+	count  [KindSnapshot]int
+	sum    [KindSnapshot]uint32
+	blocks [KindSnapshot][]*block
 
 	next       index.OffsetEntry // the first entry of the offset index that memory has
 	lastMarker int64             // of the aborted transactions
@@ -41,8 +43,10 @@ var entrySizes = [KindSnapshot]int{KindOffsetIndex: index.OffsetEntrySize, KindT
 
 // add adds the first n entries of an index.
 func (e *filedEntries) add(k Kind, entries []byte, n int) {
+	entries = entries[:n*entrySizes[k]]
 	e.count[k] += n
-	e.sum[k] = crc32.Update(e.sum[k], crc32.IEEETable, entries[:n*entrySizes[k]])
+	e.sum[k] = crc32.Update(e.sum[k], crc32.IEEETable, entries)
+	e.blocks[k] = withEntries(e.blocks[k], k, entries)
 }
 
 // cut splits the content of an index file after the entries. It reports whether it begins with them.
@@ -72,116 +76,95 @@ func (f *filed) copyFor(s *Segment) *filed {
 	return &filed{filedEntries: f.filedEntries, segment: s}
 }
 
-// acquire returns a handle with the entries. It takes a lock only if they are not loaded. log is the segment's file.
-func (f *filed) acquire(log vfs.File) (*Handle, error) {
-	if !f.used.Load() {
-		f.used.Store(true)
+// load returns the entries of a block, or all entries if the file is damaged. log is the segment's file.
+func (f *filed) load(k Kind, b *block, log vfs.File) (_ *indexes, isAll bool, err error) {
+	if f.rebuilt.Load() == nil {
+		x, err := b.load(f.segment, k)
+		if err == nil || vfs.IsShortage(err) {
+			return x, false, err
+		}
 	}
-	if h := f.loaded.Load(); h != nil && tryRef(&h.refs) {
-		return h, nil
-	}
-	h, rebuilt, err := f.load(log)
-	if err != nil {
-		return nil, err
-	}
+	x, err := f.loadAll(log)
+	return x, true, err
+}
+
+// loadAll returns all entries. It keeps them only if it has to rebuild them.
+func (f *filed) loadAll(log vfs.File) (*indexes, error) {
 	s := f.segment
+	if f.isSealed {
+		txns, err := s.checkedTxns()
+		return &indexes{txns: txns}, err
+	}
+	f.used.Store(true)
+	x, damage, err := f.readOrRebuild(log)
+	if err != nil || damage == nil {
+		return x, err
+	}
 	if s.env.Files != nil {
 		s.env.Files.filed.add(f)
 	}
 	if f.ended.Load() {
 		f.end()
-	} else if rebuilt != nil && s.Unreplaced() == nil { // Another process may remove a segment with its files.
+	} else if s.Unreplaced() == nil { // Another process may remove a segment with its files.
 		s.wrong.Store(true)
-		s.report(rebuilt)
+		s.report(damage)
 	}
-	return h, nil
+	return x, nil
 }
 
-func (f *filed) load(log vfs.File) (h *Handle, rebuilt []unusable, err error) {
+func (f *filed) readOrRebuild(log vfs.File) (x *indexes, damage []unusable, err error) {
 	f.loadMu.Lock()
 	defer f.loadMu.Unlock()
-	if h := f.loaded.Load(); h != nil && tryRef(&h.refs) {
-		return h, nil, nil
+	if x := f.rebuilt.Load(); x != nil {
+		return x, nil, nil
 	}
-	h = &Handle{}
-	kind, read, rebuild := KindOffsetIndex, f.mapOffsets, f.rebuildOffsets
+	kinds, rebuild := []Kind{KindOffsetIndex, KindTimeIndex}, f.rebuildOffsets
 	if f.count[KindTxnIndex] > 0 {
-		kind, read, rebuild = KindTxnIndex, f.readTxns, f.rebuildTxns
+		kinds, rebuild = []Kind{KindTxnIndex}, f.rebuildTxns
 	}
-	err = read(h)
-	if err != nil && !vfs.IsShortage(err) {
-		rebuilt = []unusable{{f.segment.Path(kind), err}}
-		_ = h.close() // The files were only read.
-		h = &Handle{}
-		err = rebuild(h, log)
+	x, cause := f.read(kinds)
+	if cause == nil || vfs.IsShortage(cause) {
+		return x, nil, cause
 	}
+	x, err = rebuild(log)
 	if err != nil {
-		return nil, nil, errors.Join(err, h.close())
+		return nil, nil, err
 	}
-	h.refs.Store(2)
-	f.loaded.Store(h)
-	return h, rebuilt, nil
+	f.rebuilt.Store(x)
+	return x, []unusable{{f.segment.Path(kinds[0]), cause}}, nil
 }
 
-// read returns the entries from their file. If mapTo is set, they may be in a mapping that it owns.
-func (f *filed) read(k Kind, mapTo *Handle) (content []byte, err error) {
+// read returns all entries from their files.
+func (f *filed) read(kinds []Kind) (*indexes, error) {
+	s, x := f.segment, &indexes{}
+	for _, k := range kinds {
+		content, err := vfs.ReadFile(s.env.FS, s.Path(k), max(s.Size(), txnIndexMax))
+		if err != nil {
+			return nil, err
+		}
+		entries, _, ok := f.cut(k, content)
+		if !ok {
+			return nil, errChanged(k)
+		}
+		if err := x.view(k, s.Base, entries); err != nil {
+			return nil, err
+		}
+	}
+	return x, nil
+}
+
+func (f *filed) rebuildOffsets(log vfs.File) (*indexes, error) {
 	s := f.segment
-	if mapTo != nil {
-		content, err = s.mapFile(mapTo, k)
-	}
-	if mapTo == nil || err != nil { // A file system may refuse to map a file that has grown under another mapping.
-		content, err = vfs.ReadFile(s.env.FS, s.Path(k), max(s.Size(), txnIndexMax))
-	}
+	offsets, times, err := Rebuild(log, s.Base, min(f.next.Pos, s.Size()), s.env.interval())
+	return &indexes{offsets: offsets, times: times}, err
+}
+
+func (f *filed) rebuildTxns(vfs.File) (*indexes, error) {
+	txns, _, err := f.segment.env.UnsealedTxns(f.segment)
 	if err != nil {
 		return nil, err
 	}
-	entries, _, ok := f.cut(k, content)
-	if !ok {
-		return nil, &index.FormatError{Kind: extensions[k], Reason: "it has changed since it was written"}
-	}
-	return entries, nil
-}
-
-func (f *filed) mapOffsets(h *Handle) (err error) {
-	defer vfs.CatchFault(vfs.ExpectFault(), &err)
-	offsets, err := f.read(KindOffsetIndex, h)
-	if err != nil {
-		return err
-	}
-	times, err := f.read(KindTimeIndex, h)
-	if err != nil {
-		return err
-	}
-	if h.Offsets, err = index.ViewOffset(f.segment.Base, offsets); err != nil {
-		return err
-	}
-	h.Times, err = index.ViewTime(f.segment.Base, times)
-	return err
-}
-
-func (f *filed) rebuildOffsets(h *Handle, log vfs.File) (err error) {
-	s := f.segment
-	h.Offsets, h.Times, err = Rebuild(log, s.Base, min(f.next.Pos, s.Size()), s.env.interval())
-	return err
-}
-
-// readTxns does not map the file, because no later check would notice a change of it.
-func (f *filed) readTxns(h *Handle) error {
-	entries, err := f.read(KindTxnIndex, nil)
-	if err != nil {
-		return err
-	}
-	h.Txns, err = index.ViewTxn(f.segment.Base, entries)
-	return err
-}
-
-func (f *filed) rebuildTxns(h *Handle, _ vfs.File) error {
-	txns, _, err := f.segment.env.UnsealedTxns(f.segment)
-	if err != nil {
-		return err
-	}
-	h.Txns = txns.Truncated(f.lastMarker + 1)
-	return nil
+	return &indexes{txns: txns.Truncated(f.lastMarker + 1)}, nil
 }
 
 // recent implements evictable.
@@ -189,13 +172,11 @@ func (f *filed) recent() bool { return f.used.Swap(false) }
 
 // evict implements evictable. The next use compares the files with the checksums again.
 func (f *filed) evict() bool {
-	if h := f.loaded.Swap(nil); h != nil {
-		_ = h.Release() // The files were only read.
-	}
+	f.rebuilt.Store(nil)
 	return true
 }
 
-// end unloads the entries for good. f may be nil.
+// end frees the rebuilt entries for good. f may be nil.
 func (f *filed) end() {
 	if f == nil {
 		return

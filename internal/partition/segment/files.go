@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"math"
 	"sync"
 	"sync/atomic"
 
@@ -13,9 +14,10 @@ import (
 type Files struct {
 	sealed ring // sealed segments, with their mappings
 	active ring // files of segments that are not sealed
-	filed  ring // loaded entries of their index files
+	filed  ring // loaded blocks of index files, and entries that were rebuilt instead
 
-	sweptAt atomic.Int64 // ms: when CloseIdle last looked at the files
+	blockBytes atomic.Int64 // of the loaded blocks
+	sweptAt    atomic.Int64 // ms: when CloseIdle last looked at the files
 
 	limits  WindowLimits // set by WithWindows
 	windows ring         // those that segments hold
@@ -25,17 +27,25 @@ type Files struct {
 // NewFiles returns a Files with limits for open sealed segments and for open files of
 // segments that are written. More are open only while they are in use.
 func NewFiles(sealed, active int) *Files {
-	return &Files{sealed: ring{limit: max(sealed, 1)}, active: ring{limit: max(active, 1)}, filed: ring{limit: filedMax}}
+	return &Files{sealed: ring{limit: max(sealed, 1)}, active: ring{limit: max(active, 1)}, filed: ring{limit: math.MaxInt32}}
 }
 
-// filedMax limits the loaded index files of unsealed segments to an eighth of the mappings that Linux allows a process
-// by default.
-const filedMax = 4 << 10
+// blockBytesMax limits the loaded blocks of a store. With the default interval, they index 16 GiB of batches.
+const blockBytesMax = 32 << 20
+
+// addBlock adds a loaded block, and unloads others if they take too much memory.
+func (f *Files) addBlock(l *loadedBlock) {
+	f.blockBytes.Add(l.bytes())
+	f.filed.add(l)
+	for n := f.filed.len(); n > 1 && f.blockBytes.Load() > blockBytesMax; n-- {
+		f.filed.evict(1, l)
+	}
+}
 
 // idleMillis is how long a file must be unused before CloseIdle closes it.
 const idleMillis = 60_000
 
-// CloseIdle closes the sealed segments and the index files that are no longer read, which frees their memory. Call it
+// CloseIdle closes the sealed segments and unloads the index blocks that are no longer read, which frees their memory. Call it
 // at least once a minute with the time in ms. A nil Files closes nothing.
 func (f *Files) CloseIdle(now int64) {
 	if f == nil {

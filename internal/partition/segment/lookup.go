@@ -1,6 +1,8 @@
 package segment
 
 import (
+	"sort"
+
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -13,12 +15,16 @@ func (h *Handle) Find(offset int64) (index.OffsetEntry, error) {
 	if f == nil || offset >= f.next.Offset {
 		return h.Offsets.Lookup(offset), nil
 	}
-	older, err := f.acquire(h.File)
-	if err != nil {
-		return index.OffsetEntry{Offset: f.segment.Base}, err
+	start, blocks := index.OffsetEntry{Offset: f.segment.Base}, f.blocks[KindOffsetIndex]
+	i := blockAt(blocks, offset-start.Offset)
+	if i < 0 {
+		return start, nil
 	}
-	e := older.Offsets.Lookup(offset)
-	return e, older.Release()
+	older, _, err := f.load(KindOffsetIndex, blocks[i], h.File)
+	if err != nil {
+		return start, err
+	}
+	return older.offsets.Lookup(offset), nil
 }
 
 // Lookup is Find for a caller that can do without the entry.
@@ -29,27 +35,35 @@ func (h *Handle) Lookup(offset int64) index.OffsetEntry {
 
 // AfterPos does the same as index.Offset.AfterPos. It leaves out entries that cannot be read.
 func (h *Handle) AfterPos(pos int64) (index.OffsetEntry, bool) {
-	if f := h.filedOffsets; f != nil && pos < f.next.Pos {
-		if older, err := f.acquire(h.File); err == nil {
-			e, ok := older.Offsets.AfterPos(pos)
-			_ = older.Release() // The files were only read.
-			if ok {
+	f := h.filedOffsets
+	if f == nil || pos >= f.next.Pos {
+		return h.Offsets.AfterPos(pos)
+	}
+	blocks := f.blocks[KindOffsetIndex]
+	i := sort.Search(len(blocks), func(i int) bool { return blocks[i].pos > pos })
+	if i > 0 {
+		if older, _, err := f.load(KindOffsetIndex, blocks[i-1], h.File); err == nil {
+			if e, ok := older.offsets.AfterPos(pos); ok {
 				return e, true
 			}
 		}
 	}
-	return h.Offsets.AfterPos(pos)
+	if i == len(blocks) {
+		return f.next, true
+	}
+	return index.OffsetEntry{Offset: f.segment.Base + blocks[i].key, Pos: blocks[i].pos}, true
 }
 
 // lookupTime does the same as index.Time.Lookup. It leaves out entries that cannot be read.
 func (h *Handle) lookupTime(ms int64) index.TimeEntry {
 	e := h.Times.Lookup(ms)
-	if e.Timestamp >= 0 || h.filedOffsets.entries().count[KindTimeIndex] == 0 {
+	blocks := h.filedOffsets.entries().blocks[KindTimeIndex]
+	i := blockAt(blocks, ms)
+	if e.Timestamp >= 0 || i < 0 {
 		return e
 	}
-	if older, err := h.filedOffsets.acquire(h.File); err == nil {
-		e = older.Times.Lookup(ms)
-		_ = older.Release() // The files were only read.
+	if older, _, err := h.filedOffsets.load(KindTimeIndex, blocks[i], h.File); err == nil {
+		return older.times.Lookup(ms)
 	}
 	return e
 }
@@ -57,17 +71,38 @@ func (h *Handle) lookupTime(ms int64) index.TimeEntry {
 // Overlapping does the same as index.Txn.Overlapping.
 func (h *Handle) Overlapping(dst []index.AbortedTxn, from, upper int64) (_ []index.AbortedTxn, complete bool, err error) {
 	if f := h.filedTxns; f != nil && from <= f.lastMarker && f.abortedMin < upper {
-		older, err := f.acquire(h.File)
-		if err != nil {
-			return dst, false, err
-		}
-		dst, complete = older.Txns.Overlapping(dst, from, upper)
-		if err := older.Release(); err != nil || complete {
+		dst, complete, err = f.overlapping(dst, from, upper, h.File)
+		if err != nil || complete {
 			return dst, complete, err
 		}
+	} else if f != nil && f.isSealed {
+		blocks := f.blocks[KindTxnIndex]
+		return dst, blocks[len(blocks)-1].lastStable >= upper, nil
 	}
 	dst, complete = h.Txns.Overlapping(dst, from, upper)
 	return dst, complete, nil
+}
+
+// overlapping is Overlapping for the filed entries. It loads only the blocks that may have a result.
+func (f *filed) overlapping(dst []index.AbortedTxn, from, upper int64, log vfs.File) (_ []index.AbortedTxn, complete bool, err error) {
+	before := len(dst)
+	for _, b := range f.blocks[KindTxnIndex] {
+		if b.lastMarker >= from && b.firstMin < upper {
+			older, isAll, err := f.load(KindTxnIndex, b, log)
+			if err != nil {
+				return dst, false, err
+			}
+			if isAll {
+				dst, complete = older.txns.Overlapping(dst[:before], from, upper)
+				return dst, complete, nil
+			}
+			dst, _ = older.txns.Overlapping(dst, from, upper)
+		}
+		if b.lastStable >= upper {
+			return dst, true, nil
+		}
+	}
+	return dst, false, nil
 }
 
 // OffsetsBelow returns the offset and time index with all entries below an offset.
@@ -102,26 +137,20 @@ func (h *Handle) truncated(offset int64) (offsets *index.Offset, times *index.Ti
 
 // copyFiledOffsets returns new indexes with the filed entries below an offset.
 func (h *Handle) copyFiledOffsets(end int64) (*index.Offset, *index.Time, error) {
-	f := h.filedOffsets
-	if older := f.loaded.Load(); older != nil && len(older.mappings) > 0 {
-		f.evict() // A copy must not pass on damage that the files have got since they were mapped.
-	}
-	older, err := f.acquire(h.File)
+	older, err := h.filedOffsets.loadAll(h.File)
 	if err != nil {
 		return nil, nil, err
 	}
-	defer older.Release() // The files were only read.
-	return older.truncated(end)
+	return older.offsets.Truncated(end), older.times.Truncated(end), nil
 }
 
 // copyFiledTxns returns a new index with the filed entries whose marker is below an offset.
 func (h *Handle) copyFiledTxns(end int64) (*index.Txn, error) {
-	older, err := h.filedTxns.acquire(h.File)
+	older, err := h.filedTxns.loadAll(h.File)
 	if err != nil {
 		return nil, err
 	}
-	txns := older.Txns.Truncated(end)
-	return txns, older.Release()
+	return older.txns.Truncated(end), nil
 }
 
 // appendOffsetsTo appends the entries in memory that are below an offset to other indexes.

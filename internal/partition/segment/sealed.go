@@ -57,7 +57,7 @@ func (s *Segment) report(rebuilt []unusable) {
 
 func (s *Segment) mapOffsetsAndTimes(h *Handle) (_ *index.Offset, _ *index.Time, err error) {
 	defer vfs.CatchFault(vfs.ExpectFault(), &err)
-	b, err := s.mapFile(h, KindOffsetIndex)
+	b, err := s.mapFile(h, KindOffsetIndex, true)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -73,7 +73,7 @@ func (s *Segment) mapOffsetsAndTimes(h *Handle) (_ *index.Offset, _ *index.Time,
 	if err := offsets.Check(); err != nil {
 		return nil, nil, err
 	}
-	if b, err = s.mapFile(h, KindTimeIndex); err != nil {
+	if b, err = s.mapFile(h, KindTimeIndex, true); err != nil {
 		return nil, nil, err
 	}
 	times, err := index.ViewTime(s.Base, b)
@@ -155,9 +155,8 @@ func (s *Segment) checkMarker(log vfs.File, lookup func(int64) index.OffsetEntry
 	return nil
 }
 
-// mapFile maps a file read-only and loads it into memory, so that page faults of readers
-// do not wait for the disk.
-func (s *Segment) mapFile(h *Handle, k Kind) ([]byte, error) {
+// mapFile maps a file read-only. With populate it loads all pages at once, for a caller that reads them all.
+func (s *Segment) mapFile(h *Handle, k Kind, populate bool) ([]byte, error) {
 	f, err := s.env.FS.Open(s.Path(k))
 	if err != nil {
 		return nil, err
@@ -172,6 +171,9 @@ func (s *Segment) mapFile(h *Handle, k Kind) ([]byte, error) {
 		return nil, err
 	}
 	h.mappings = append(h.mappings, m)
+	if !populate {
+		return m.Bytes(), nil
+	}
 	return m.Bytes(), m.Populate()
 }
 
@@ -261,11 +263,7 @@ func (s *Segment) SeekTime(h *Handle, ms int64) int64 {
 // RebuildIndexes rebuilds the offset and time index of a sealed segment from the log, after a
 // reader has found a wrong entry. It does not change existing handles. If the indexes
 // cannot be rebuilt now, the old ones stay in use until the next wrong entry is found.
-// An unsealed segment rebuilds its filed entries at their next use, if their files have changed.
 func (s *Segment) RebuildIndexes(cause error) {
-	if h := s.handle.Load(); h != nil && h.filedOffsets != nil {
-		h.filedOffsets.evict()
-	}
 	if s.rebuildIndexes(false) {
 		s.report([]unusable{{s.Path(KindOffsetIndex), cause}})
 	}
@@ -298,6 +296,7 @@ func (s *Segment) rebuildIndexes(txns bool) bool {
 		return false
 	}
 	s.handle.Store(h)
+	s.checked = nil
 	if txns {
 		s.txnSum.Store(txnSumOf(h.Txns.AppendTo(nil, 0)))
 		s.aborts.Store(abortsOf(h.Txns))
@@ -325,11 +324,15 @@ func (s *Segment) RepairIndexes() (bool, error) {
 	if err != nil {
 		return false, nil
 	}
-	if err := s.WriteIndexes(offsets, times, h.Txns); err != nil {
+	txns, err := h.AllTxns()
+	if err != nil {
+		return false, nil
+	}
+	if err := s.WriteIndexes(offsets, times, txns); err != nil {
 		s.wrong.Store(true)
 		return false, err
 	}
-	s.setIndexPaths(h.Txns)
+	s.setIndexPaths(txns)
 	s.wrong.Store(false)
 	return true, nil
 }

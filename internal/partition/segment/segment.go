@@ -66,6 +66,7 @@ type Segment struct {
 
 	mu      sync.Mutex // guards opening and closing the handle
 	retired bool
+	checked *checked // of a sealed segment; nil: the next opening checks its indexes
 
 	pathsMu sync.Mutex // leaf
 	paths   Paths
@@ -102,8 +103,8 @@ type Times struct {
 func IsCredible(timestamp, now int64) bool { return timestamp >= 0 && timestamp <= now }
 
 // Handle is an acquired segment with its file and indexes. They stay usable until
-// Release. The indexes of an unsealed segment may lack their oldest entries, which the
-// methods of the handle include.
+// Release. The indexes of an unsealed segment, and the transaction index of a sealed one, may
+// lack entries that their files have. The methods of the handle include those.
 type Handle struct {
 	File    vfs.File
 	Offsets *index.Offset
@@ -256,7 +257,7 @@ func (s *Segment) openOnce() (opened bool, rebuilt []unusable, err error) {
 	}
 	h := &Handle{File: f}
 	h.refs.Store(1)
-	rebuilt, err = s.mapIndexes(h)
+	rebuilt, err = s.openIndexesLocked(h)
 	if replaced := s.Unreplaced(); replaced != nil {
 		rebuilt, err = nil, replaced
 	}

@@ -93,8 +93,12 @@ func (s *Segment) readAborts() (found *aborts, err error) {
 	if err != nil {
 		return nil, err
 	}
-	found = abortsOf(h.Txns)
-	return found, h.Release()
+	defer h.Release() // The files were only read.
+	txns, err := h.AllTxns()
+	if err != nil {
+		return nil, err
+	}
+	return abortsOf(txns), nil
 }
 
 // glanceAtTimes returns the last entry of the time index of a sealed segment, if the log confirms it.
