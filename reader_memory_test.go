@@ -3,6 +3,7 @@ package oncelog
 import (
 	"context"
 	"errors"
+	"reflect"
 	"runtime"
 	"strings"
 	"testing"
@@ -87,6 +88,11 @@ func TestReader_FetchFollowsCaller(t *testing.T) {
 		if largest < 1000<<10 || largest > 1<<20 {
 			t.Errorf("the largest fetch for a fast caller has %d bytes, want about 1 MiB", largest)
 		}
+		b.ok(r.Seek(TopicPartition{Topic: "t"}, 0))
+		b.next(r)
+		if n := fetchedBytes(r); n > 64<<10 {
+			t.Errorf("the fetch after a seek has %d bytes", n)
+		}
 		for range 250 {
 			time.Sleep(200 * time.Millisecond)
 			b.next(r)
@@ -159,6 +165,24 @@ func TestReader_IdleKeepsNoRecords(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestQueue_IdleKeepsNoRecords(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBacklog(t, 1)
+		b.add(0, 1, 100_000, batch.CodecNone)
+		q, err := b.NewQueue(t.Context(), QueueOptions{Group: "g", Topic: "t"})
+		b.ok(err)
+		defer q.Close(t.Context())
+		job, err := q.Receive(t.Context())
+		b.ok(err)
+		b.ok(q.Accept(t.Context(), job))
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		if _, err := q.Receive(ctx); !errors.Is(err, context.DeadlineExceeded) || !reflect.ValueOf(q.cache).IsZero() {
+			t.Errorf("after a wait with the result %v, the queue keeps its cache", err)
+		}
+	})
 }
 
 func TestPoll_FetchesUpToItsLimit(t *testing.T) {

@@ -216,6 +216,7 @@ func (r *Reader) locateFor(s *source, to Start) (int64, error) {
 
 func (r *Reader) moveTo(s *source, offset int64) {
 	r.drop()
+	r.ahead.bytes = 0
 	s.view.Position, s.seeks = offset, s.seeks+1
 	r.markDue(s)
 }
