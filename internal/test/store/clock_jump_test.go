@@ -113,8 +113,9 @@ func (b *clockBed) checkNothingExpires() {
 	ctx := b.t.Context()
 	b.store.Work(ctx)
 	must(b.store.Partition(ordersTP)).ExpireProducers()
-	if n := must(b.store.Groups().Expire(ctx)); n > 0 {
-		b.t.Fatalf("%d offsets have expired", n)
+	must(b.store.Groups().Expire(ctx))
+	if got := must(b.store.Groups().Fetch(ctx, nil, "once", []oncelog.TopicPartition{ordersTP}, true)); got[0].Offset != 1 {
+		b.t.Fatalf("the offset has expired: %+v", got)
 	}
 	if _, err := b.store.Transactions().Describe(ctx, "once"); err != nil {
 		b.t.Fatalf("the transactional id: %v", err)
