@@ -86,8 +86,15 @@ func (u *upkeep) retain(ctx context.Context) {
 
 // finish applies retention before Close, if the run has appended records and was too short for a round. u may be nil.
 func (u *upkeep) finish(ctx context.Context) {
-	if u != nil && u.log.metrics.hasNewRecords.Load() && u.isOverdue.Swap(false) {
-		work.Briefly(ctx, u.retain)
+	if u == nil || !u.log.metrics.hasNewRecords.Load() || !u.isOverdue.Swap(false) {
+		return
+	}
+	retain := func(ctx context.Context) bool {
+		u.retain(ctx)
+		return ctx.Err() == nil
+	}
+	for _, name := range work.Finish(ctx, false, work.Step{Name: "retention", Do: retain}) {
+		u.log.reportMaintenance(name, work.ErrLeftOver)
 	}
 }
 

@@ -7,7 +7,7 @@
 //
 // A Task is a standing duty, such as retention, that runs at an interval or after it is woken. Each task has
 // a goroutine of its own, so that a slow one delays no other. A task that is overdue from earlier runs of the program
-// runs before its first interval has passed, and at the latest in Tasks.Finish.
+// runs before its first interval has passed, and at the latest in Finish.
 //
 // Work with much I/O yields to appends at the Pace. A Schedule adds a deadline to that.
 //

@@ -2,6 +2,8 @@ package work
 
 import (
 	"context"
+	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
@@ -22,40 +24,100 @@ const (
 	OverdueIntervalMax = 24 * time.Hour
 )
 
-// Finish runs the tasks that are overdue on the caller's goroutine, until ctx ends. Call it before the owner stops.
-// It waits for a first run that is in progress, unless that has taken finishMax already. Failures go to the owner.
-func (list Tasks) Finish(ctx context.Context) {
-	for _, t := range list {
-		t.finish(ctx)
+// Step is one kind of overdue work.
+type Step struct {
+	// Name describes the work in reports.
+	Name string
+	// Do works until ctx ends, and reports whether nothing is left. What it has done must stay done.
+	Do func(ctx context.Context) (isDone bool)
+}
+
+// ErrLeftOver is the error to report for the steps that Finish returns.
+var ErrLeftOver = errors.New("the time for this work in Close was too short, so the next run continues; " +
+	"if this repeats, let the program run longer once, or call Store.Compact for compaction")
+
+// Finish does overdue work before its owner stops, and returns the names of the steps that have left some. It takes at
+// most finishMax, and at most half of the time that ctx has left. If the disk hangs, Finish returns all the same, and
+// the step goes on alone. If ctx has ended, it does nothing.
+//
+// With isManual, the steps run on the caller's goroutine and finishMax does not apply, so that a simulation is
+// deterministic.
+func Finish(ctx context.Context, isManual bool, steps ...Step) (left []string) {
+	if ctx.Err() != nil {
+		return nil
+	}
+	ctx, cancel := halve(ctx)
+	defer cancel()
+	isDone := make([]atomic.Bool, len(steps))
+	if isManual {
+		share(ctx, steps, isDone)
+	} else {
+		ctx, cancel := context.WithTimeout(ctx, finishMax)
+		defer cancel()
+		_, _ = wait.Run(ctx, func() error { // The only error is the end of ctx, which isDone shows.
+			share(ctx, steps, isDone)
+			return nil
+		})
+	}
+	for i, s := range steps {
+		if !isDone[i].Load() {
+			left = append(left, s.Name)
+		}
+	}
+	return left
+}
+
+// share runs the steps in order, and keeps each from starving the later ones: all but the last get only half of the
+// time that is left. Those that were not done then get a second turn, with all the rest.
+func share(ctx context.Context, steps []Step, isDone []atomic.Bool) {
+	for i, s := range steps {
+		half, cancel := halve(ctx)
+		if i == len(steps)-1 {
+			half = ctx
+		}
+		isDone[i].Store(s.Do(half))
+		cancel()
+	}
+	for i, s := range steps {
+		if !isDone[i].Load() && ctx.Err() == nil {
+			isDone[i].Store(s.Do(ctx))
+		}
 	}
 }
 
-func (t *Task) finish(ctx context.Context) {
-	if began := t.firstRun.Load(); began != nil && time.Since(*began) > finishMax {
-		return
+// halve returns a context with half of the time that ctx has left.
+func halve(ctx context.Context) (context.Context, context.CancelFunc) {
+	deadline, isLimited := ctx.Deadline()
+	if !isLimited {
+		return ctx, func() {}
 	}
-	if !t.mayBeOverdue() || !t.IsOverdue() || t.Lock(ctx) != nil {
-		return
+	return context.WithTimeout(ctx, time.Until(deadline)/2)
+}
+
+// Steps returns a step for each task that can be overdue.
+func (list Tasks) Steps() (steps []Step) {
+	for _, t := range list {
+		if t.mayBeOverdue() {
+			steps = append(steps, Step{Name: t.Name, Do: t.Finish})
+		}
+	}
+	return steps
+}
+
+// Finish runs the task if it is overdue, or waits for its first run if that is in progress. It reports whether the
+// task is no longer overdue. Failures go to the owner.
+func (t *Task) Finish(ctx context.Context) (isDone bool) {
+	if t.hasRun.Load() || !t.mayBeOverdue() || !t.IsOverdue() {
+		return true
+	}
+	if t.Lock(ctx) != nil {
+		return false
 	}
 	defer t.Unlock()
-	if !t.stopped && t.firstRun.Load() == nil {
+	if !t.stopped && !t.hasRun.Load() {
 		_, _ = t.runLocked(ctx, t.Run) // It has reported the error.
 	}
-}
-
-// Briefly calls finish with a context that ends after finishMax, or after half of the time that ctx has left. If the
-// disk hangs, Briefly returns all the same, and finish goes on alone.
-func Briefly(ctx context.Context, finish func(context.Context)) {
-	limit := finishMax
-	if deadline, ok := ctx.Deadline(); ok {
-		limit = min(limit, time.Until(deadline)/2)
-	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	_, _ = wait.Run(ctx, func() error { // The only error is the end of ctx, which leaves the rest to the next run.
-		finish(ctx)
-		return nil
-	})
+	return t.stopped || t.hasRun.Load()
 }
 
 // mayBeOverdue reports whether IsOverdue applies to the task.
@@ -63,7 +125,7 @@ func (t *Task) mayBeOverdue() bool { return t.IsOverdue != nil && t.Interval <= 
 
 // isDueEarly reports whether the first run is due before its interval, after the task has waited for some time.
 func (t *Task) isDueEarly(waited time.Duration) bool {
-	return t.mayBeOverdue() && waited >= overdueDelay && t.firstRun.Load() == nil && t.IsOverdue()
+	return t.mayBeOverdue() && waited >= overdueDelay && !t.hasRun.Load() && t.IsOverdue()
 }
 
 // awaitOverdue waits for most of the pause before the first run, and returns the rest. That is 0 if the task is

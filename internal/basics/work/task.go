@@ -46,8 +46,8 @@ type Task struct {
 	owner Owner
 	woken chan struct{} // has a token after Wake
 
-	started  atomic.Bool               // The task has a goroutine.
-	firstRun atomic.Pointer[time.Time] // when it began, by the machine's clock; nil until then
+	started atomic.Bool // The task has a goroutine.
+	hasRun  atomic.Bool // A run has ended before its context did.
 
 	running *wait.Turn // held during a run
 	// Guarded by running.
@@ -259,10 +259,10 @@ func (t *Task) takeDueLocked() bool {
 
 // runLocked calls run, records its result, and returns the pause that follows.
 func (t *Task) runLocked(ctx context.Context, run func(context.Context) error) (pause time.Duration, err error) {
-	if t.firstRun.Load() == nil {
-		t.firstRun.Store(new(time.Now()))
-	}
 	err = run(ctx)
+	if ctx.Err() == nil {
+		t.hasRun.Store(true)
+	}
 	counts := t.note(ctx, err)
 	if counts && t.Pause != nil {
 		return t.Pause(err), err

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/bandwidth"
@@ -74,7 +75,9 @@ type Cleaner struct {
 	turns     chan struct{}      // holds a value for each run
 	bandwidth *bandwidth.Limiter // nil: no fixed limit
 
-	offsets offsetWriter
+	offsets  offsetWriter
+	deadline atomic.Pointer[time.Time] // nil until Hurry
+	isBehind atomic.Bool
 
 	mu sync.Mutex // leaf
 	// Guarded by mu.
@@ -126,7 +129,7 @@ func New(s Store, ages *clock.Clock, o Options) *Cleaner {
 func (c *Cleaner) Interval() time.Duration { return c.options.Interval }
 
 // look reports whether a log is due. It ends an active segment that is older than the greatest lag.
-func (c *Cleaner) look(ctx context.Context, t Target) (ratio float64, due bool) {
+func (c *Cleaner) look(ctx context.Context, t Target) (v survey, due bool) {
 	c.resumeIfFits(t.Log)
 	waits := c.options.Disabled
 	c.update(t.Log, func(h *history) {
@@ -141,7 +144,7 @@ func (c *Cleaner) look(ctx context.Context, t Target) (ratio float64, due bool) 
 	var noted int64
 	c.update(t.Log, func(h *history) { h.dirty, noted = v.dirtyBytes, h.noted })
 	if err = cmp.Or(err, failed); waits {
-		return 0, false
+		return v, false
 	}
 	if err == nil && noted != v.from { // the log may have been copied, or cleaned by an earlier release
 		if err = c.noteCleaned(ctx, &t); err == nil {
@@ -157,7 +160,7 @@ func (c *Cleaner) look(ctx context.Context, t Target) (ratio float64, due bool) 
 			}
 		})
 	}
-	return v.ratio(), err == nil && state == StateDue
+	return v, err == nil && state == StateDue
 }
 
 func (c *Cleaner) rollOverdue(t *Target) error {
@@ -224,10 +227,10 @@ func (c *Cleaner) leave(l Log) {
 
 // Compact cleans a log now, as soon as other runs allow it.
 func (c *Cleaner) Compact(ctx context.Context, t Target, req Request) (Result, error) {
-	return c.compact(ctx, t, req, false)
+	return c.compact(ctx, t, req, forCompact)
 }
 
-func (c *Cleaner) compact(ctx context.Context, t Target, req Request, inLook bool) (Result, error) {
+func (c *Cleaner) compact(ctx context.Context, t Target, req Request, why purpose) (Result, error) {
 	leave, err := c.enter(ctx, t.Log)
 	if err != nil {
 		return Result{}, err
@@ -235,9 +238,9 @@ func (c *Cleaner) compact(ctx context.Context, t Target, req Request, inLook boo
 	defer leave()
 	t.Policy = t.Policy.withDefaults()
 	if req.DryRun {
-		return c.clean(ctx, t, req, inLook)
+		return c.clean(ctx, t, req, why)
 	}
-	res, err := c.clean(ctx, t, req, inLook)
+	res, err := c.clean(ctx, t, req, why)
 	c.update(t.Log, func(h *history) {
 		c.metrics.ReadBytes += res.BytesRead
 		c.metrics.FreedBytes += max(res.BytesBefore-res.BytesAfter, 0)
@@ -260,7 +263,8 @@ const skipsMax = 63
 
 // fail notes the error of a log, unless it was only interrupted. The first of a series is reported.
 func (c *Cleaner) fail(ctx context.Context, t Target, err error) {
-	if _, closed := t.Log.State(); closed != nil || ctx.Err() != nil || errors.Is(err, ErrNotCompacted) || errors.Is(err, segment.ErrGone) {
+	isInterrupted := ctx.Err() != nil || errors.Is(err, ErrNoTime)
+	if _, closed := t.Log.State(); closed != nil || isInterrupted || errors.Is(err, ErrNotCompacted) || errors.Is(err, segment.ErrGone) {
 		return
 	}
 	var news bool

@@ -7,7 +7,8 @@
 //	rewrite  reads the log from its start, and replaces segments, oldest first  rewrite.go, filter.go
 //
 // A Cleaner decides which logs are due (survey.go), runs them (look.go), and remembers what became
-// of them. The Log makes the replacement safe against crashes, readers and its other operations.
+// of them. The Log makes the replacement safe against crashes, readers and its other operations. hurry.go describes
+// how the work keeps to the deadline of a store that closes.
 //
 // # What stays true
 //

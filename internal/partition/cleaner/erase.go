@@ -25,13 +25,14 @@ const partBytesMin = 256 << 10
 // Each batch keeps its header and all markers stay, so offsets, producers and transactions are as
 // before. The topic need not be compacted. emptyJournal must remove the segment from the commit
 // journal; it is called only if the segment is replaced. If the copy does not fit, the error is a *SpaceError.
+// If it cannot end before the deadline of Hurry, the error is ErrNoTime.
 func (c *Cleaner) EraseBelow(ctx context.Context, t Target, start int64, emptyJournal func() error) (int64, error) {
 	if !c.claim(t.Log) {
 		return 0, ErrBusy
 	}
 	defer c.unclaim(t.Log)
 	e := &erasure{start: start, run: run{Target: t, cleaner: c, ctx: ctx}}
-	e.pace = pace{ctx: ctx, limit: c.options.BytesPerSecond, bandwidth: c.bandwidth}
+	e.pace = pace{ctx: ctx, limit: c.options.BytesPerSecond, bandwidth: c.bandwidth, deadline: &c.deadline}
 	e.pace.begin(t.Log)
 	defer e.filter.close()
 	if due, err := e.isDue(); !due || err != nil {
@@ -121,6 +122,10 @@ func (e *erasure) isDue() (due bool, err error) {
 // replace writes the parts of the first segment, and puts them in its place.
 func (e *erasure) replace(s *State) (err error) {
 	if e.modified, err = e.Log.Modified(s.Segments[0]); err != nil {
+		return err
+	}
+	e.pace.begin(e.Log) // The time of the preparations says nothing about the rate.
+	if err := e.pace.expect(s.size(1) + s.bytes(e.start, s.endOf(0))); err != nil {
 		return err
 	}
 	e.limit = partBytesMin

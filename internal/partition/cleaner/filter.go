@@ -17,6 +17,7 @@ type rules struct {
 	expired   int64 // ms: horizons up to this one have passed
 	removable int64 // a horizon that has passed counts only below this offset, which is at most from
 	last      lastBatches
+	isPartial bool // the round skips segments, so it removes only superseded and aborted records; see hurry.go
 }
 
 // lastBatches has the batch that holds the state of each producer, by its id.
@@ -44,8 +45,8 @@ func (l lastBatches) has(b batch.Batch) bool {
 	return p.offset == b.LastOffset() || p.offset < 0 && b.IsControl() && b.ProducerEpoch() == p.epoch
 }
 
-// filter decides what stays of each batch of a log. It sees them in order, from the first segment
-// on, and does no I/O.
+// filter decides what stays of each batch of a log. Unless the round is partial, it sees them in order,
+// from the first segment on. It does no I/O.
 type filter struct {
 	rules
 	written map[int64]struct{} // producers with a transactional batch since their last marker
@@ -67,10 +68,11 @@ func (f *filter) close() {
 // err returns an error if a buffer of the filter has lost bytes.
 func (f *filter) err() error { return cmp.Or(f.records.unpacked.err(), f.second.err()) }
 
-// isEnding reports whether a control batch follows batches of its transaction.
+// isEnding reports whether a control batch follows batches of its transaction. A partial round cannot know, and
+// must assume that.
 func (f *filter) isEnding(b batch.Batch) bool {
 	_, written := f.written[b.ProducerID()]
-	return written
+	return written || f.isPartial
 }
 
 // apply returns what stays of a batch: b itself, other bytes that are valid until the next call, or
@@ -112,7 +114,7 @@ func (f *filter) control(b batch.Batch) (batch.Batch, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case b.BaseOffset() >= f.end:
+	case b.BaseOffset() >= f.end || f.isPartial:
 		return b, nil
 	case b.RecordCount() == 0:
 		return nil, nil
@@ -153,7 +155,7 @@ func (f *filter) data(b batch.Batch) (batch.Batch, error) {
 	if err != nil || s.count == 0 {
 		return nil, err
 	}
-	horizon := s.tombstones && (!b.HasDeleteHorizon() || f.hasEarlyHorizon(b)) && last < f.end
+	horizon := s.tombstones && (!b.HasDeleteHorizon() || f.hasEarlyHorizon(b)) && last < f.end && !f.isPartial
 	if horizon && last < f.from {
 		f.unmapped, horizon = true, false
 	}

@@ -3,6 +3,7 @@ package cleaner
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -53,15 +54,23 @@ func (c *Cleaner) cleanTogether(ctx context.Context, due []storage.TopicPartitio
 	}
 }
 
+// cleanDue cleans a log. Once one log has had too little time, it leaves the larger ones to CatchUp.
 func (c *Cleaner) cleanDue(ctx context.Context, p storage.TopicPartition) {
-	if t, still := c.store.Target(p); still && ctx.Err() == nil {
-		_, _ = c.compact(ctx, t, Request{}, true) // its error is in the history, and was reported
+	t, still := c.store.Target(p)
+	if !still || ctx.Err() != nil || c.IsBehind() {
+		return
+	}
+	_, err := c.compact(ctx, t, Request{}, forLook) // Other errors are in the history, and were reported.
+	if errors.Is(err, ErrNoTime) {
+		c.isBehind.Store(true)
 	}
 }
 
-// due returns the partitions that are due and not running, the dirtiest first. It gives them a shared checkpoint.
+// due returns the partitions that are due and not running, the dirtiest first. With a deadline, the smallest comes
+// first, so that a large backlog does not take the time of the others. It gives them a shared checkpoint.
 func (c *Cleaner) due(ctx context.Context, running map[storage.TopicPartition]bool) (due []storage.TopicPartition) {
-	targets, ratios := c.store.Targets(), map[storage.TopicPartition]float64{}
+	targets, ranks := c.store.Targets(), map[storage.TopicPartition]float64{}
+	isHurried := c.deadline.Load() != nil
 	c.forgetOthers(targets)
 	for _, t := range targets {
 		if ctx.Err() != nil {
@@ -70,11 +79,17 @@ func (c *Cleaner) due(ctx context.Context, running map[storage.TopicPartition]bo
 		if running[t.Partition] {
 			continue
 		}
-		if ratio, isDue := c.look(ctx, t); isDue {
-			due, ratios[t.Partition] = append(due, t.Partition), ratio
+		v, isDue := c.look(ctx, t)
+		if !isDue {
+			continue
+		}
+		due = append(due, t.Partition)
+		ranks[t.Partition] = -v.ratio()
+		if isHurried {
+			ranks[t.Partition] = float64(v.cleanBytes + v.dirtyBytes)
 		}
 	}
-	slices.SortStableFunc(due, func(a, b storage.TopicPartition) int { return cmp.Compare(ratios[b], ratios[a]) })
+	slices.SortStableFunc(due, func(a, b storage.TopicPartition) int { return cmp.Compare(ranks[a], ranks[b]) })
 	if len(due) > 1 {
 		c.store.Checkpoint(ctx, due)
 	}
@@ -95,9 +110,10 @@ func (w *offsetWriter) set(r *run, offset int64) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := r.cleaner.clock.Now()
-	mayDefer := r.inLook && now < w.next
+	inLook := r.purpose != forCompact
+	mayDefer := inLook && now < w.next
 	err := r.cleaner.store.SetCleaned(r.Target, offset, mayDefer)
-	if err == nil && r.inLook && !mayDefer {
+	if err == nil && inLook && !mayDefer {
 		w.next = now + writePause.Milliseconds()
 	}
 	return err

@@ -18,12 +18,30 @@ type mapping struct {
 	end      int64 // lowered when the map is full
 }
 
-// mapKeys fills the map from the offset from on, and returns where it stopped: at limit, or at the
-// first record that does not fit.
-func (r *run) mapKeys(s *State, keys *keyMap, from, limit int64) (end int64, err error) {
+// mapKeys fills the map from the offset from on, and returns where it stopped: at limit, at the
+// first record that does not fit, or at the first segment that the round would have no time to rewrite.
+func (r *run) mapKeys(s *State, keys *keyMap, from, limit int64, isPartial bool) (end int64, err error) {
 	m := &mapping{keys: keys, records: &r.filter.records, outcomes: newOutcomes(r.Log), from: from, end: limit}
 	c, more := r.newScan(s), from < limit
-	for i := max(s.below(from+1)-1, 0); more && i < len(s.Segments); i++ {
+	first := max(s.below(from+1)-1, 0)
+	clean, mapped := s.size(first), int64(0)
+	if isPartial {
+		clean = 0
+	}
+	if err := r.pace.expect(clean + 2*s.Segments[first].Size()); err != nil {
+		return 0, err
+	}
+	for i := first; more && i < len(s.Segments); i++ {
+		// The second pass reads the clean part, and may write all that was mapped. A partial round leaves half of its
+		// time to the earlier segments.
+		mapped += s.Segments[i].Size()
+		rest := s.Segments[i].Size() + clean + 2*mapped
+		if isPartial {
+			rest *= 2
+		}
+		if i > first && rest > r.pace.allowance() {
+			m.end = min(m.end, s.Segments[i].Base)
+		}
 		if c.next >= m.end && len(m.outcomes.open) == 0 {
 			break
 		}

@@ -2,6 +2,7 @@ package cleaner
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/bandwidth"
@@ -33,11 +34,17 @@ type pace struct {
 	done, total int64 // bytes read
 	pending     int64 // bytes read and written in this step
 	began       time.Time
+
+	// These keep a run within its time; see hurry.go.
+	deadline    *atomic.Pointer[time.Time] // Cleaner.deadline; nil if that does not apply
+	moved, goal int64                      // bytes read and written: so far, and when the work in progress stays done
+	measured    time.Time                  // when the first of them was, as if nothing else had taken time
 }
 
 // begin begins the first step of the work on a log.
 func (p *pace) begin(l Log) {
 	p.began = time.Now()
+	p.measured, p.moved, p.goal = p.began, 0, 0
 	p.appends = work.NewPace(l.Flushes)
 }
 
@@ -47,6 +54,7 @@ func (p *pace) read(n int) error {
 }
 
 func (p *pace) wrote(n int) error {
+	p.moved += int64(n)
 	most := int64(stepBytes)
 	if p.appends.ExpectsFlushes(p.began) {
 		most = busyStepBytes
@@ -63,7 +71,10 @@ func (p *pace) step() error {
 		p.total = max(p.total, p.done)
 		p.progress(p.done, p.total)
 	}
-	return p.sleep(p.pause(time.Now()))
+	if err := p.sleep(p.pause(time.Now())); err != nil {
+		return err
+	}
+	return p.checkTime()
 }
 
 // sleep waits before the next step, and returns an error if the run must end.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math"
 	"sort"
+	"time"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
@@ -14,10 +15,11 @@ import (
 var SegmentBytesMax int64 = math.MaxInt32
 
 // groupEnd returns the end of the group that begins with the i-th of the first n segments. A group
-// has as many segments as would fit into one if nothing were removed.
-func (s *State) groupEnd(i, n int) int {
+// has as many segments as would fit into one if nothing were removed. It has at most limit bytes, unless it is
+// a single segment.
+func (s *State) groupEnd(i, n int, limit int64) int {
 	entries := int64(s.IndexBytesMax / index.TimeEntrySize)
-	bytesMax := min(s.SegmentBytes, entries*int64(max(s.IndexIntervalBytes, batch.HeaderSize)))
+	bytesMax := min(limit, s.SegmentBytes, entries*int64(max(s.IndexIntervalBytes, batch.HeaderSize)))
 	base, bytes := s.Segments[i].Base, s.Segments[i].Size()
 	for i++; i < n; i++ {
 		size := s.Segments[i].Size()
@@ -43,21 +45,29 @@ type group struct {
 	bytes     int64              // of the result
 }
 
-// rewrite filters the segments that begin below end, and replaces those that change.
-func (r *run) rewrite(s *State, end int64) error {
-	c, n := r.newScan(s), s.below(end)
-	for i := 0; i < n; {
-		j, err := r.fittingEnd(c, i, s.groupEnd(i, n))
+// rewrite filters the segments [i, n), and replaces those that change. It returns the first that it has not finished.
+func (r *run) rewrite(s *State, i, n int) (int, error) {
+	c := r.newScan(s)
+	for i < n {
+		limit := int64(unlimited)
+		if r.pace.isHurried() {
+			limit = min(r.pace.allowance()/4, hurriedGroupBytes)
+		}
+		j := s.groupEnd(i, n, limit)
+		if err := r.pace.expect(s.size(j) - s.size(i)); err != nil {
+			return i, err
+		}
+		j, err := r.fittingEnd(c, i, j)
 		if err != nil {
-			return err
+			return i, err
 		}
 		g := &group{run: r, old: s.Segments[i:j], unchanged: j == i+1}
 		if err := g.replace(&c, i); err != nil {
-			return errors.Join(err, g.discard())
+			return i, errors.Join(err, g.discard())
 		}
 		i = j
 	}
-	return nil
+	return n, nil
 }
 
 // replace writes the replacement of the group, whose first segment is the i-th, and puts it in place.
@@ -198,6 +208,7 @@ func (g *group) index(t index.AbortedTxn) error {
 
 // finish makes the replacement durable, and puts it in place.
 func (g *group) finish() error {
+	defer g.run.pace.exclude(time.Now())
 	modified, err := g.run.Log.Modified(g.old[len(g.old)-1])
 	for i := 0; i < len(g.cleaned) && err == nil; i++ {
 		err = g.cleaned[i].Finish(modified)

@@ -33,7 +33,7 @@ type run struct {
 	Request
 	cleaner *Cleaner
 	ctx     context.Context
-	inLook  bool // Look has begun the run
+	purpose purpose
 
 	pace    pace
 	filter  filter
@@ -42,14 +42,26 @@ type run struct {
 	result  Result
 }
 
+// purpose is the method of Cleaner that has begun a run.
+type purpose int
+
+const (
+	forCompact purpose = iota
+	forLook
+	forCatchUp
+)
+
 // restartsMax is how often a run continues after retention or a deletion removed its segments.
 const restartsMax = 8
 
 // clean runs rounds until everything is clean that may be cleaned at its start. After an error the
 // result has what was done until then.
-func (c *Cleaner) clean(ctx context.Context, t Target, req Request, inLook bool) (Result, error) {
-	r := &run{Target: t, Request: req, cleaner: c, ctx: ctx, inLook: inLook}
+func (c *Cleaner) clean(ctx context.Context, t Target, req Request, why purpose) (Result, error) {
+	r := &run{Target: t, Request: req, cleaner: c, ctx: ctx, purpose: why}
 	r.pace = pace{ctx: ctx, limit: c.options.BytesPerSecond, bandwidth: c.bandwidth, progress: req.Progress}
+	if why != forCompact {
+		r.pace.deadline = &c.deadline
+	}
 	defer r.filter.close()
 	began := time.Now()
 	err := r.rounds()
@@ -81,6 +93,9 @@ func (r *run) rounds() error {
 	r.result.BytesBefore = s.size(len(s.Segments)) + r.freed
 	for restarts := 0; limit > s.Segments[0].Base; {
 		end, err := r.round(&s, max(from, s.Segments[0].Base), limit)
+		if errors.Is(err, ErrNoTime) && r.purpose == forCatchUp {
+			return r.partialRound(s, limit)
+		}
 		if errors.Is(err, segment.ErrGone) && restarts < restartsMax {
 			restarts, end = restarts+1, from
 		} else if err != nil || end == limit {
@@ -130,12 +145,12 @@ func (r *run) checkPolicy() error {
 func (r *run) round(s *State, from, limit int64) (int64, error) {
 	c := r.cleaner
 	r.pace.total = max(r.pace.total, r.pace.done+s.bytes(from, limit)+s.size(s.below(limit)))
-	keys, err := newKeyMap(max(c.options.MapBytes/int64(c.options.Parallelism), MapBytesMin), limit-from)
+	keys, err := r.newKeyMap(limit - from)
 	if err != nil {
 		return 0, err
 	}
 	defer keys.close()
-	end, err := r.mapKeys(s, keys, from, limit)
+	end, err := r.mapKeys(s, keys, from, limit, false)
 	if err != nil {
 		return 0, err
 	}
@@ -150,8 +165,8 @@ func (r *run) round(s *State, from, limit int64) (int64, error) {
 	age := r.Policy.TombstoneAge
 	r.filter.begin(rules{keys: keys, from: from, end: end, removable: removable, last: newLastBatches(producers),
 		horizon: c.clock.Now() + age.Milliseconds(), expired: c.clock.Ago(age) + age.Milliseconds()})
-	if err := r.rewrite(s, end); err != nil {
-		return 0, err
+	if n, err := r.rewrite(s, 0, s.below(end)); err != nil {
+		return 0, r.keepProgress(from, s.Segments[n].Base, err)
 	}
 	r.result.Rounds++
 	if r.DryRun {
@@ -169,9 +184,29 @@ func (r *run) round(s *State, from, limit int64) (int64, error) {
 	return end, c.noteCleaned(r.ctx, &r.Target)
 }
 
+// keepProgress records the offset that the second pass has reached, if err has only interrupted it. Below that
+// offset, the log is as clean as after a round that ends there. It returns err, or its own error.
+func (r *run) keepProgress(from, reached int64, err error) error {
+	isInterrupted := errors.Is(err, ErrNoTime) || r.ctx.Err() != nil
+	if !isInterrupted || reached <= from || r.DryRun || r.filter.unmapped {
+		return err
+	}
+	if err := r.cleaner.offsets.set(r, reached); err != nil {
+		return err
+	}
+	r.result.To = reached
+	return err
+}
+
+func (r *run) newKeyMap(offsets int64) (*keyMap, error) {
+	o := &r.cleaner.options
+	return newKeyMap(max(o.MapBytes/int64(o.Parallelism), MapBytesMin), offsets)
+}
+
 // prepare allows the replacement of the segments below end. The commit journal must have nothing of
 // them: after a crash, an earlier release would take the new batches for those of another program.
 func (r *run) prepare(end int64) ([]storage.ProducerInfo, error) {
+	defer r.pace.exclude(time.Now())
 	c, journaled := r.cleaner, false
 	if err := r.noteDropping(0); err != nil {
 		return nil, err

@@ -1,9 +1,11 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -36,8 +38,9 @@ type eraser struct {
 	tasks                  work.Tasks // those three
 	requests               atomic.Int64
 
-	hasBegun atomic.Bool   // The task segments has got past its delay since the store was opened.
-	closing  chan struct{} // closed by finish, which takes over from that task
+	hasRun   atomic.Bool   // Since the store was opened, the segments were erased once with enough time.
+	closing  chan struct{} // closed by finish, which takes over from the task segments
+	takeOver func()        // closes closing, once
 
 	// Only the task segments uses these.
 	erased   map[*log.Log]int64 // no segment of the log has a record below this offset
@@ -72,6 +75,7 @@ const (
 
 func newEraser(o *Options, r *registry, c *cleaner.Cleaner, store eraserStore) *eraser {
 	e := &eraser{o: o, registry: r, cleaner: c, store: store, closing: make(chan struct{})}
+	e.takeOver = sync.OnceFunc(func() { close(e.closing) })
 	e.copies = eraseTask(e.eraseCopies)
 	e.segments = eraseTask(e.eraseSegments)
 	e.cuts = eraseTask(e.eraseCuts)
@@ -200,17 +204,22 @@ func (e *eraser) eraseSegments(ctx context.Context) time.Duration {
 	return e.eraseShortened(ctx, due)
 }
 
-// finish erases the segments now, if the store was not open long enough for that. Call it only once.
-func (e *eraser) finish(ctx context.Context) {
-	if e.hasBegun.Load() {
-		return
+// finish erases the segments now, if the store was not open long enough for that. It reports whether the time was
+// enough.
+func (e *eraser) finish(ctx context.Context) (isDone bool) {
+	if e.hasRun.Load() {
+		return true
 	}
-	close(e.closing)
+	e.takeOver()
+	e.cleaner.Hurry(ctx)
 	if e.segments.Lock(ctx) != nil {
-		return
+		return false
 	}
 	defer e.segments.Unlock()
-	e.eraseShortened(ctx, e.shortened())
+	if !e.hasRun.Load() {
+		e.eraseShortened(ctx, e.shortened())
+	}
+	return e.hasRun.Load() || e.o.retentionHeld()
 }
 
 // eraseShortened is eraseSegments after its delay.
@@ -220,11 +229,20 @@ func (e *eraser) eraseShortened(ctx context.Context, due []shortened) (pause tim
 		e.segments.Wake()
 		return 0
 	}
-	e.hasBegun.Store(true)
+	lacksTime := false
+	defer func() {
+		if !lacksTime {
+			e.hasRun.Store(true)
+		}
+	}()
 	failed := func(s shortened, err error) {
 		e.retrying = true
 		e.segments.Wake()
-		if ctx.Err() != nil || errors.Is(err, cleaner.ErrBusy) || errors.Is(err, segment.ErrGone) || errors.Is(err, log.ErrClosed) {
+		if ctx.Err() != nil || errors.Is(err, cleaner.ErrNoTime) {
+			lacksTime = true
+			return
+		}
+		if errors.Is(err, cleaner.ErrBusy) || errors.Is(err, segment.ErrGone) || errors.Is(err, log.ErrClosed) {
 			return
 		}
 		if !errors.Is(err, log.ErrNoSpace) || e.waits.add(s, err) { // A wait for space is reported once.
@@ -267,7 +285,7 @@ const rewritesMax = 4
 
 // rewrite rewrites the first segments of logs, and returns the bytes written and an error or nil for each log.
 // Small segments are rewritten in parallel, because their time goes into syncs. Large ones follow one at a
-// time, because each needs space for its copy.
+// time, because each needs space for its copy. The smallest is first, and none follows one that had too little time.
 func (e *eraser) rewrite(ctx context.Context, due []shortened) (int64, []error) {
 	// The first segments of all these logs have ended, so emptying the journal once serves all.
 	emptyOnce, turn := sync.OnceValue(func() error { return e.store.emptyJournal(ctx) }), make(chan struct{}, 1)
@@ -284,18 +302,30 @@ func (e *eraser) rewrite(ctx context.Context, due []shortened) (int64, []error) 
 		errs[i] = err
 		written.Add(n)
 	}
-	large := make([]bool, len(due))
+	sizes := make([]int64, len(due))
 	_ = inParallel(len(due), min(e.o.Parallelism, rewritesMax), func(i int) error {
 		state, err := own(due[i].log).Cleaning().State()
 		if err != nil {
 			errs[i] = err
-		} else if large[i] = state.Segments[0].Size() > eraseSmallBytes; !large[i] {
+			return nil
+		}
+		sizes[i] = state.Segments[0].Size()
+		if sizes[i] <= eraseSmallBytes {
 			erase(i)
 		}
 		return nil // The error is in errs.
 	})
-	for i := range due {
-		if large[i] {
+	var large []int
+	for i, size := range sizes {
+		if size > eraseSmallBytes {
+			large = append(large, i)
+		}
+	}
+	slices.SortStableFunc(large, func(i, j int) int { return cmp.Compare(sizes[i], sizes[j]) })
+	for n, i := range large {
+		if n > 0 && errors.Is(errs[large[n-1]], cleaner.ErrNoTime) {
+			errs[i] = cleaner.ErrNoTime
+		} else {
 			erase(i)
 		}
 	}

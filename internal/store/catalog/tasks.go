@@ -21,7 +21,7 @@ type tasks struct {
 	// The tasks of upkeep that other parts wake.
 	sweep, deferred *work.Task
 
-	retention *work.Task // the first task of removal
+	retention, compaction *work.Task // the first tasks of removal
 
 	mayBeOverdue bool // earlier runs have left partitions, and the options do not turn retention off
 }
@@ -40,10 +40,8 @@ func (c *Catalog) declareTasks() {
 		t.deferred,
 	)
 	t.retention = &work.Task{Name: "retention", Interval: c.o.RetentionInterval, OnlyIfDue: true, IsOverdue: c.IsRemovalOverdue, Run: work.Infallible(c.retain)}
-	t.removal = c.Own(
-		t.retention,
-		&work.Task{Name: "compaction", Interval: c.cleaner.Interval(), IsOverdue: c.IsRemovalOverdue, Run: work.Infallible(c.CompactDue)},
-	)
+	t.compaction = &work.Task{Name: "compaction", Interval: c.cleaner.Interval(), IsOverdue: c.IsRemovalOverdue, Run: work.Infallible(c.CompactDue)}
+	t.removal = c.Own(t.retention, t.compaction)
 	t.removal = append(t.removal, c.eraser.tasks...)
 }
 
@@ -108,13 +106,28 @@ func (c *Catalog) IsErasureOverdue() bool {
 	return (c.tasks.mayBeOverdue && c.Removals() > 0) || c.IsRemovalOverdue()
 }
 
-// Finish runs retention, erasure and compaction if they are overdue, until ctx ends. Call it once, before Close.
-func (c *Catalog) Finish(ctx context.Context) {
-	work.Tasks{c.tasks.retention}.Finish(ctx) // It comes first, because the others may take all the time.
-	if c.IsErasureOverdue() {
-		c.eraser.finish(ctx)
+// Finish runs the given steps, and then retention, erasure and compaction if they are overdue. It reports the work
+// for which the time was too short. Call it once, before Close.
+func (c *Catalog) Finish(ctx context.Context, steps []work.Step) {
+	steps = append(steps, work.Step{Name: "retention", Do: c.tasks.retention.Finish})
+	erase := func(ctx context.Context) bool { return !c.IsErasureOverdue() || c.eraser.finish(ctx) }
+	steps = append(steps, work.Step{Name: "erasure", Do: erase})
+	steps = append(steps, work.Step{Name: "compaction", Do: c.finishCompaction}) // The last step may take all the time.
+	for _, name := range work.Finish(ctx, c.o.Manual, steps...) {
+		c.failed(topic.Partition{}, name, work.ErrLeftOver)
 	}
-	c.tasks.removal.Finish(ctx)
+}
+
+// finishCompaction is the step of Finish that compacts. Its second turn is for the logs that the first has left.
+func (c *Catalog) finishCompaction(ctx context.Context) (isDone bool) {
+	c.cleaner.Hurry(ctx)
+	if !c.cleaner.IsBehind() {
+		return c.tasks.compaction.Finish(ctx) && !c.cleaner.IsBehind()
+	}
+	ctx, cancel := c.untilClose(ctx)
+	defer cancel()
+	err := c.tasks.compaction.RunWith(ctx, work.Infallible(c.cleaner.CatchUp))
+	return err == nil && !c.cleaner.IsBehind()
 }
 
 // help takes the steps that an append may be waiting for. It calls their functions and not the tasks, because
