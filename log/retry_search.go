@@ -23,6 +23,10 @@ import (
 // A file with all five batches would not help after an upgrade or on Kafka's directories. Answering by the sequence
 // numbers alone would acknowledge batches that were never stored, because a partition accepts any first sequence of a
 // new producer.
+//
+// A retry that is older than the last five batches matches producerstate.ErrDuplicateSequence only if it is certainly
+// stored. After a restart, the search can show that only if the local segments have the batch and all later ones of its
+// producer. Like a success, that error waits until the batch is durable, unless the append has NoWait.
 var lackOriginal = &lack{
 	what:    "its producer's batches from before the last snapshot",
 	request: func(ctx context.Context, l *Log, _ demand) error { return l.searchStep(ctx) },

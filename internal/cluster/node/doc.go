@@ -174,6 +174,9 @@
 // the missed batches twice. The cost of the rollback point is that deleted records keep their space, and are not
 // erased, until the copy is complete. A full disk therefore gives the point up.
 //
+// A node without space for a copy also gives up entries that a majority has without it; see shed.go. Until the copy is
+// complete, a detach of that node reports them as lost.
+//
 // # Damage
 //
 // Every failed read of a segment is recorded in oncelog.applied as damage, unless a shortage has caused it. Each node

@@ -13,12 +13,10 @@ import (
 //
 // The indexes of an active segment grow to 0.5% of its size, which is too much to keep for many partitions. More
 // entries than the maximums below make the files due within about a minute. Type filed loads the older entries for a
-// reader. Loaded files and sealed segments are closed after one to two minutes without a reader. The alternatives are
-// worse:
+// reader. Loaded entries and sealed segments are closed after one to two minutes without a reader.
 //
-//   - Mapping the files for writing, as Kafka does, needs two mappings for each partition at all times. A write to a
-//     mapping also cannot report a full disk.
-//   - Reading single entries from the file needs more descriptors, and several system calls for each lookup.
+// Mapping the files for writing, as Kafka does, would need two mappings for each partition at all times. A write to a
+// mapping also cannot report a full disk.
 //
 // After a clean stop, the segment adds to the files that it has found. After a crash, they may have entries of lost
 // batches, so the segment replaces them once.

@@ -12,6 +12,10 @@ import (
 // A store is full from a failed allocation until one of that size has succeeded, and a file has been created. A new
 // segment needs both, and a disk without inodes reports the same error as one without blocks. Maintenance tries that
 // every second, because a program or a load balancer may send no more records to a store that is full.
+//
+// It tries by extending its reserve file for a moment. A threshold of free bytes would be simpler, but it is wrong
+// under a quota, and for a journal that needs more. Waiting for the next append would keep a broker unhealthy for ever
+// behind a load balancer that sends it none.
 
 // Space describes the disk of a store.
 type Space struct {
