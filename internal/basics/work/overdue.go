@@ -12,6 +12,11 @@ import (
 // A task waits for its interval before its first run, so a program that always ends sooner would never get its work
 // done. No file records when a task has last run. The owner therefore reports through Task.IsOverdue whether earlier runs of
 // the program may have left work. If so, the first run begins after overdueDelay, or in Finish if that comes sooner.
+//
+// In a store, retention, compaction, pruning and the expiry of committed offsets are overdue once a run has appended
+// records to a store that existed before. Erasure is also due in Close if the run has deleted records. A run that only
+// reads, commits offsets or changes configurations removes no records early, and the commands for directories never do
+// overdue work.
 
 const (
 	// overdueDelay is how often a task that has not run yet asks whether it is overdue. Kafka's first check of
