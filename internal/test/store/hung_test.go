@@ -183,6 +183,12 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 	"Store.ReadTopic": func(ctx context.Context, b *hungBed) {
 		_ = b.store.ReadTopic(ctx, "a", func(*oncelog.Record) error { return nil })
 	},
+	"Store.Transact": func(ctx context.Context, b *hungBed) {
+		_ = b.store.Transact(ctx, func(ctx context.Context, t *oncelog.Txn) error {
+			_, err := t.SendTo(ctx, b.at, oncelog.Message{})
+			return err
+		})
+	},
 	"Store.Reopen":      func(ctx context.Context, b *hungBed) { _ = b.store.Reopen(ctx, b.at) },
 	"Store.SetProperty": func(ctx context.Context, b *hungBed) { _ = b.store.SetProperty(ctx, "name", "value") },
 	"Store.Snapshot":    func(ctx context.Context, b *hungBed) { _ = b.store.Snapshot(ctx, "copy") },
@@ -200,6 +206,9 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 	"Producer.Send":    func(ctx context.Context, b *hungBed) { _, _ = b.producer.Send(ctx, "a", oncelog.Message{}) },
 	"Producer.SendAndWait": func(ctx context.Context, b *hungBed) {
 		_, _ = b.producer.SendAndWait(ctx, "a", oncelog.Message{})
+	},
+	"Producer.SendOnce": func(ctx context.Context, b *hungBed) {
+		_, _, _ = b.producer.SendOnce(ctx, "a", "id", oncelog.Message{})
 	},
 	"Producer.SendTo": func(ctx context.Context, b *hungBed) { _, _ = b.producer.SendTo(ctx, b.at, oncelog.Message{}) },
 	"Producer.Transact": func(ctx context.Context, b *hungBed) {
