@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/oncelog/oncelog"
 )
@@ -62,6 +63,65 @@ func TestLead_Pipeline(t *testing.T) {
 	// On a busy machine an election may move the lead first.
 	until(t, "the lead has moved", func() bool { return len(results) > 0 || nodes[leader].Transfer(t.Context(), (leader+1)%3) == nil })
 	if bills := <-results; !slices.Equal(bills, orders) {
+		t.Errorf("the bills are %q", bills)
+	}
+}
+
+// TestLead_PipelineOptions: the lead moves during a Flush. The tick of the next leader comes after all records of the
+// second input, and each of them has one bill.
+func TestLead_PipelineOptions(t *testing.T) {
+	t.Parallel()
+	nodes := openShop(t, "a", "b", "c")
+	ctx, stop := context.WithCancel(t.Context())
+	var leads sync.WaitGroup
+	defer leads.Wait()
+	defer stop()
+	var wasStuck atomic.Bool
+	stuck, results := make(chan int32, 1), make(chan []string, len(nodes))
+	for i, node := range nodes {
+		leads.Go(func() {
+			var bills []string
+			err := node.Lead(ctx, func(ctx context.Context, store *oncelog.Store) error {
+				var collected []oncelog.Message
+				o := oncelog.PipelineOptions{Group: "billing", Topic: "empty", MoreTopics: []string{"orders"}, StopAtEnd: true}
+				o.Flush = func(ctx context.Context, _ int, out *oncelog.Output) (err error) {
+					for _, m := range collected {
+						err = errors.Join(err, out.Send("bills", m))
+					}
+					if len(collected) > 0 && string(collected[0].Value) == "b" && !wasStuck.Swap(true) {
+						stuck <- int32(i)
+						<-ctx.Done()
+					}
+					collected = nil
+					return err
+				}
+				o.Tick = func(context.Context, int, time.Time, *oncelog.Output) error {
+					collected = append(collected, oncelog.Message{Value: []byte("tick")})
+					return nil
+				}
+				if err := store.CreateTopic(ctx, "empty", oncelog.TopicConfig{}); err != nil && !errors.Is(err, oncelog.ErrTopicExists) {
+					return err
+				}
+				err := store.RunPipeline(ctx, o, func(_ context.Context, order *oncelog.Record, _ *oncelog.Output) error {
+					collected = append(collected, oncelog.Message{Value: order.Clone().Value})
+					return nil
+				})
+				if err == nil {
+					bills, err = read(ctx, store, "bills", 4)
+				}
+				return err
+			})
+			if err == nil {
+				results <- bills
+			} else if ctx.Err() == nil {
+				t.Errorf("Lead returns %v", err)
+				results <- nil
+			}
+		})
+	}
+	leader := <-stuck
+	until(t, "the lead has moved", func() bool { return len(results) > 0 || nodes[leader].Transfer(t.Context(), (leader+1)%3) == nil })
+	if bills := <-results; !slices.Equal(bills, []string{"a", "b", "c", "tick"}) {
 		t.Errorf("the bills are %q", bills)
 	}
 }

@@ -205,6 +205,9 @@ func TestScan_FileIsCut(t *testing.T) {
 }
 
 func TestScan_DeviceFails(t *testing.T) {
+	if raceEnabled {
+		t.Skip("under the race detector, the function of Scan gets a copy of its record, which cannot fault")
+	}
 	b := newMappedBed(t, vfs.NewMem(), oncelog.Options{})
 	r := b.reader()
 	_, err := b.scan(r, 0, func(record *oncelog.Record) {
