@@ -154,8 +154,8 @@ type Options struct {
 	Now func() time.Time
 	// FS is the file system. The default is that of the operating system.
 	FS FS
-	// Logger receives the store's log messages. By default the store logs nothing, and RunPool reports
-	// failed jobs to slog.Default.
+	// Logger receives the store's log messages. By default the store logs nothing, except that pools and
+	// pipelines report failed jobs, long waits and skipped records to slog.Default.
 	Logger *slog.Logger
 	// Events is called for each event, unless it is nil. It must not wait for the store or change
 	// it, for example by changing topics or by calling Reopen or Close.

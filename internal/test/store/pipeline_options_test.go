@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -363,6 +364,26 @@ func TestRunPipeline_CloseEndsWaitingHandler(t *testing.T) {
 		})
 		check(b.Close(t.Context()))
 		synctest.Wait()
+		wantIs(t, stop(), oncelog.ErrClosed)
+	})
+}
+
+// The only worker is in its handler, so none would notice the end of the store.
+func TestRunPool_CloseEndsWaitingHandler(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newPoolBed(t, oncelog.Options{Direct: true}, "a")
+		var hasEnded atomic.Bool
+		stop := b.start(oncelog.PoolOptions{Workers: 1}, func(ctx context.Context, _ *oncelog.Delivery, _ *oncelog.Txn) error {
+			<-ctx.Done()
+			hasEnded.Store(true)
+			return ctx.Err()
+		})
+		synctest.Wait()
+		check(b.Close(t.Context()))
+		synctest.Wait()
+		if !hasEnded.Load() {
+			t.Error("the handler still waits")
+		}
 		wantIs(t, stop(), oncelog.ErrClosed)
 	})
 }
