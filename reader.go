@@ -13,7 +13,7 @@ import (
 	"unsafe"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/basics/lent"
+	"github.com/oncelog/oncelog/internal/basics/poison"
 	"github.com/oncelog/oncelog/internal/store/consumerview"
 	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
@@ -754,9 +754,9 @@ func (p *polls) begin(limit int, reuse bool) *pollResult {
 	}
 	p.newest = (p.newest + 1) % nextLoans
 	result := &p.reused[p.newest]
-	for i := 0; lent.IsChecked && i < len(result.records); i++ {
-		lent.Overwrite(result.records[i].Key)
-		lent.Overwrite(result.records[i].Value)
+	for i := 0; poison.IsEnabled && i < len(result.records); i++ {
+		poison.Overwrite(result.records[i].Key)
+		poison.Overwrite(result.records[i].Value)
 	}
 	result.isReused = true
 	result.records = result.records[:0]

@@ -1,8 +1,8 @@
 package oncelog
 
-import "github.com/oncelog/oncelog/internal/basics/lent"
+import "github.com/oncelog/oncelog/internal/basics/poison"
 
-// lentCopy has the key, value and headers of a lent record under the race detector; see package lent. The original
+// lentCopy has the key, value and headers of a lent record under the race detector; see package poison. The original
 // cannot be overwritten, because it may be in a mapped segment, or be read again. In other builds, its methods do nothing.
 type lentCopy struct {
 	fields  []byte // the key and the value
@@ -11,7 +11,7 @@ type lentCopy struct {
 
 // lend overwrites the last record, and makes r point to a copy.
 func (c *lentCopy) lend(r *Record) {
-	if !lent.IsChecked {
+	if !poison.IsEnabled {
 		return
 	}
 	c.end()
@@ -28,10 +28,10 @@ func (c *lentCopy) lend(r *Record) {
 
 // end overwrites the record.
 func (c *lentCopy) end() {
-	if !lent.IsChecked {
+	if !poison.IsEnabled {
 		return
 	}
-	lent.Overwrite(c.fields)
+	poison.Overwrite(c.fields)
 	clear(c.headers) // Zeros are valid headers, with empty keys and values.
 	c.fields = c.fields[:0]
 	c.headers = c.headers[:0]

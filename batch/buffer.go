@@ -6,7 +6,7 @@ import (
 
 	"github.com/valyala/bytebufferpool"
 
-	"github.com/oncelog/oncelog/internal/basics/lent"
+	"github.com/oncelog/oncelog/internal/basics/poison"
 	"github.com/oncelog/oncelog/internal/basics/spill"
 )
 
@@ -50,8 +50,8 @@ const bufferKeepMax = 8 << 20
 func (b buffer) release() {
 	mapped := b.loan.Mapped() != nil
 	b.loan.End()
-	if lent.IsChecked && b.ByteBuffer != nil && !mapped {
-		lent.Overwrite(b.B)
+	if poison.IsEnabled && b.ByteBuffer != nil && !mapped {
+		poison.Overwrite(b.B)
 	}
 	switch {
 	case b.ByteBuffer == nil, mapped:

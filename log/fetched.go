@@ -13,7 +13,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/basics/bufpool"
-	"github.com/oncelog/oncelog/internal/basics/lent"
+	"github.com/oncelog/oncelog/internal/basics/poison"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -211,8 +211,8 @@ func (f *Fetched) endLease(lease uint64) *fetchState {
 	}
 	f.hold(nil)
 	s := f.fetchState
-	if lent.IsChecked && s.buffer != nil {
-		lent.Overwrite(s.buffer.B)
+	if poison.IsEnabled && s.buffer != nil {
+		poison.Overwrite(s.buffer.B)
 	}
 	bufpool.Put(s.buffer)
 	s.from, s.next, s.end, s.bytes, s.buffer, s.filler = 0, 0, 0, nil, nil, false
