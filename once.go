@@ -144,7 +144,7 @@ func (p *Producer) sendStamped(ctx context.Context, ids *topicIDs, id string, m 
 		return Ack{}, p.markIfStopped(err)
 	}
 	l.hasStamps = true
-	headers.Seal(recentid.Stamp{Run: ids.run, Lived: s.clock.Lived()}, s.originOf(l.TopicPartition), timestamp)
+	headers.Seal(recentid.Stamp{Run: ids.run, Lived: s.once.lived()}, s.originOf(l.TopicPartition), timestamp)
 	return p.sendLocked(ctx, nil, l, m)
 }
 

@@ -35,6 +35,11 @@ type onceIDs struct {
 
 	topics    sync.Map     // the *topicIDs of each name for which SendOnce was called
 	savedSpan atomic.Int64 // the last result of Clock.Since that is known to be on the disk
+
+	mu        sync.Mutex // guards the next three, which lived needs with Options.Now; the clock's lock comes after it
+	span      int64      // the result of Clock.Since in its last call
+	lastLived int64      // and that of Clock.Lived
+	doubtful  int64      // the part of Clock.Lived that may be steps
 }
 
 func newOnceIDs(s *Store) *onceIDs {
@@ -43,10 +48,30 @@ func newOnceIDs(s *Store) *onceIDs {
 		window: cmp.Or(s.options.OnceWindow, defaultOnceWindow),
 		idsMax: cmp.Or(s.options.OnceIDsMax, defaultOnceIDsMax),
 	}
-	o.savedSpan.Store(s.clock.Since())
+	o.span = s.clock.Since()
+	o.savedSpan.Store(o.span)
 	interval := min(recentid.Tick(o.window), sweepIntervalMax)
 	o.sweep = &work.Task{Name: "expiry of ids", OnWake: true, Interval: interval, Run: work.Infallible(o.sweepAll)}
 	return o
+}
+
+// lived returns the running time by which ids expire, in ms. Options.Now has no monotonic readings, so Clock.Lived counts
+// some seconds for each of its steps. They could end a short window, so the time around a step does not count here.
+func (o *onceIDs) lived() int64 {
+	c := o.store.clock
+	if o.store.options.Now == nil {
+		return c.Lived()
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	now := c.Lived()
+	if span := c.Since(); span != o.span {
+		now = c.Lived() // The step may have come after the first reading.
+		o.doubtful += now - o.lastLived
+		o.span = span
+	}
+	o.lastLived = now
+	return now - o.doubtful
 }
 
 // checkTopic returns an error if a topic does not exist, or may remove records within the window.
@@ -148,7 +173,7 @@ type idClaim struct {
 // claim claims an id, or returns what is known of its original.
 func (t *topicIDs) claim(d recentid.Digest) (idClaim, error) {
 	o := t.all
-	now := o.store.clock.Lived()
+	now := o.lived()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.isRemoved {
@@ -224,7 +249,7 @@ func (t *topicIDs) await(ctx context.Context, d recentid.Digest, ack Ack) error 
 // settle moves a pending id to the table, or forgets it if its record is lost. It does nothing if another goroutine
 // has done that.
 func (t *topicIDs) settle(d recentid.Digest, ack Ack, wasStored bool) {
-	now := t.all.store.clock.Lived()
+	now := t.all.lived()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.pending[d] != ack {
@@ -276,13 +301,14 @@ func (t *topicIDs) followTenuresLocked() {
 
 // sweep settles the ids whose callers have left, and releases memory. It reports whether it must be called again.
 func (t *topicIDs) sweep() (again bool) {
-	now := t.all.store.clock.Lived()
+	now := t.all.lived()
 	isLoading := !t.isLoaded.Load() && t.sweepLoader(now)
 	if isLoading {
 		return true
 	}
 	t.mu.Lock()
-	pending := maps.Clone(t.pending)
+	pending := t.pending
+	t.pending = maps.Collect(maps.All(pending)) // A map never shrinks, and a full disk can make this one large.
 	t.mu.Unlock()
 	for d, ack := range pending {
 		if isKnown, wasStored := ack.poll(); isKnown {

@@ -33,7 +33,7 @@ func (t *topicIDs) load(ctx context.Context) error {
 		t.loader = newIDLoader(t.all, t.topic)
 	}
 	err := t.loader.run(ctx)
-	t.loader.stoppedAt = t.all.store.clock.Lived()
+	t.loader.stoppedAt = t.all.lived()
 	switch {
 	case err == nil:
 		t.run = t.loader.survey.NextRun(t.all.store.clock.Now(), rand.Uint32())
@@ -121,7 +121,7 @@ func (x *idLoader) run(ctx context.Context) error {
 		default:
 			x.isFilling = true
 			x.unread = x.survey.Ranges()
-			x.table.Advance(s.clock.Lived())
+			x.table.Advance(s.once.lived())
 		}
 		if err != nil {
 			return err
@@ -215,6 +215,9 @@ func (x *idLoader) readSome(ctx context.Context, records *batch.Records) error {
 	}
 	origin := s.originOf(tp)
 	for b := range f.Batches() {
+		if b.MaxTimestamp() < x.since { // One record with a future timestamp makes the search begin early.
+			continue
+		}
 		if err := recentid.EachOriginal(records, b, origin, take); err != nil {
 			return fmt.Errorf("%s, offset %d: %w", tp, b.BaseOffset(), err)
 		}
@@ -241,7 +244,7 @@ func (x *idLoader) noteGap() {
 		if c.Cleanup&CleanupDelete == 0 || c.RetentionBytes <= 0 || cut.bytes < c.RetentionBytes {
 			continue
 		}
-		end := s.clock.Lived() + x.all.window.Milliseconds()
+		end := s.once.lived() + x.all.window.Milliseconds()
 		if cut.first != nil {
 			end -= x.survey.Age(*cut.first)
 		}

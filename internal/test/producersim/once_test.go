@@ -13,11 +13,10 @@ import (
 )
 
 const (
-	onceShare = 8 // one seed in this many calls SendOnce
-	onceIDs   = 12
-	stepsMax  = 2 // of the clock in a history
-	// onceWindow is the default window, less the time that a store with Options.Now counts for the steps.
-	onceWindow = 5*time.Minute - stepsMax*6*time.Second
+	onceShare  = 8 // one seed in this many calls SendOnce
+	onceIDs    = 12
+	stepsMax   = 2               // of the clock in a history
+	onceWindow = 5 * time.Minute // the default
 )
 
 // onceHistory is a history of SendOnce, over several lives of a store.

@@ -209,6 +209,19 @@ func TestSendOnce_BootWithoutTime(t *testing.T) {
 	b.send("9", true)
 }
 
+func TestSendOnce_ClockStepsInShortWindow(t *testing.T) {
+	clock := newClock(time.Now())
+	b := newOnceBed(t, oncelog.Options{Manual: true, Now: clock.Now, OnceWindow: time.Second}, oncelog.TopicConfig{})
+	b.send("a", false)
+	for _, step := range []time.Duration{time.Hour, -24 * time.Hour, 1000 * time.Hour, time.Second} {
+		clock.add(step)
+		b.Work(t.Context())
+		b.send("a", true)
+	}
+	clock.add(time.Second)
+	b.send("a", false)
+}
+
 // No background work runs between the step and the crash.
 func TestSendOnce_ClockBehindUntilCrash(t *testing.T) {
 	clock := newClock(time.Now())
