@@ -311,6 +311,9 @@ func (t *topicIDs) sweep() (again bool) {
 	t.pending = maps.Collect(maps.All(pending)) // A map never shrinks, and a full disk can make this one large.
 	t.mu.Unlock()
 	for d, ack := range pending {
+		if ack.sent == nil { // It is only claimed.
+			continue
+		}
 		if isKnown, wasStored := ack.poll(); isKnown {
 			t.settle(d, ack, wasStored)
 		}

@@ -79,7 +79,7 @@ func sendOnce(t *testing.T, p *oncelog.Producer, id string, wantRepeat bool) str
 	return fmt.Sprint(ack.Partition(), "@", must(ack.Wait(t.Context())))
 }
 
-// The calls for each id overlap, also with the load, and their keys lead to different partitions.
+// The calls for each id overlap, also with the load and with background work, and their keys lead to different partitions.
 func TestSendOnce_ConcurrentRepeats(t *testing.T) {
 	const ids, callers = 100, 8
 	b := newOnceBed(t, oncelog.Options{}, oncelog.TopicConfig{Partitions: 3})
@@ -100,6 +100,7 @@ func TestSendOnce_ConcurrentRepeats(t *testing.T) {
 				}
 				if !isRepeat {
 					originals.Add(1)
+					b.Work(t.Context())
 				}
 				places[c][n] = fmt.Sprint(ack.Partition(), "@", must(ack.Wait(t.Context())))
 			}

@@ -1,0 +1,36 @@
+package oncelog
+
+import (
+	"testing"
+
+	"github.com/oncelog/oncelog/internal/store/recentid"
+)
+
+// A Send can wait for longer than the time between two sweeps.
+func TestTopicIDs_SweepDuringClaim(t *testing.T) {
+	s, err := Open("data", Options{FS: NewMemFS(), Manual: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close(t.Context())
+	if err := s.CreateTopic(t.Context(), "t", TopicConfig{}); err != nil {
+		t.Fatal(err)
+	}
+	ids, err := s.once.loaded(t.Context(), "t")
+	if err != nil {
+		t.Fatal(err)
+	}
+	d := recentid.DigestOf("a")
+	for range 2 {
+		if c, err := ids.claim(d); err != nil || !c.isGranted {
+			t.Fatalf("the claim of a free id returns %+v and %v", c, err)
+		}
+		s.Work(t.Context())
+		c, err := ids.claim(d)
+		if err != nil || c.changed == nil {
+			t.Fatalf("the claim of a claimed id returns %+v and %v", c, err)
+		}
+		ids.noteSent(d, Ack{})
+		<-c.changed
+	}
+}
