@@ -143,8 +143,11 @@ func (p *Producer) sendStamped(ctx context.Context, ids *topicIDs, id string, m 
 	if _, err := l.log(); err != nil { // It moves on to a topic that was created again.
 		return Ack{}, p.markIfStopped(err)
 	}
-	l.hasStamps = true
-	headers.Seal(recentid.Stamp{Run: ids.run, Lived: s.once.lived()}, s.originOf(l.TopicPartition), timestamp)
+	if !l.hasStamps {
+		l.hasStamps = true
+		l.origin = s.originOf(l.TopicPartition)
+	}
+	headers.Seal(recentid.Stamp{Run: ids.run, Lived: s.once.lived()}, l.origin, timestamp)
 	return p.sendLocked(ctx, nil, l, m)
 }
 

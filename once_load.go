@@ -210,7 +210,7 @@ func (x *idLoader) readSome(ctx context.Context, records *batch.Records) error {
 				cut.first = new(o.Stamp)
 			}
 		case o.Run == r.Run && x.table.Covers(x.survey.Age(o.Stamp)):
-			x.table.Add(recentid.DigestOf(o.ID), recentid.Place{Partition: r.Partition, Offset: o.Offset}, x.survey.Age(o.Stamp))
+			x.table.Add(recentid.DigestOfBytes(o.ID), recentid.Place{Partition: r.Partition, Offset: o.Offset}, x.survey.Age(o.Stamp))
 		}
 	}
 	origin := s.originOf(tp)

@@ -1,28 +1,26 @@
 package recentid
 
 import (
-	"crypto/rand"
-	"crypto/sha256"
-	"encoding/binary"
+	"hash/maphash"
 	"math/bits"
 	"time"
 )
 
-// Digest stands for an id. It is 128 bits of a SHA-256 hash, so two ids never have the same one in practice.
+// Digest stands for an id. It has two independent hashes of 64 bits, so that two ids never have the same one by
+// accident. A client could gain nothing from a collision that it cannot gain by sending the other id.
 type Digest [2]uint64
 
-// salt keeps clients from choosing ids that fill one part of a table.
-var salt = []byte(rand.Text()[:saltSize])
+// seeds are secret, so that clients cannot choose ids that fill one part of a table.
+var seeds = [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}
 
-const saltSize = 16
+// DigestOf returns the digest of an id. It is valid only in this process.
+func DigestOf(id string) Digest {
+	return Digest{maphash.String(seeds[0], id), maphash.String(seeds[1], id)}
+}
 
-// DigestOf returns the digest of an id of at most IDBytesMax bytes. It is valid only in this process.
-func DigestOf[T string | []byte](id T) Digest {
-	var buffer [saltSize + IDBytesMax]byte
-	n := copy(buffer[:], salt)
-	n += copy(buffer[n:], id)
-	sum := sha256.Sum256(buffer[:n])
-	return Digest{binary.LittleEndian.Uint64(sum[:]), binary.LittleEndian.Uint64(sum[8:])}
+// DigestOfBytes does the same as DigestOf.
+func DigestOfBytes(id []byte) Digest {
+	return Digest{maphash.Bytes(seeds[0], id), maphash.Bytes(seeds[1], id)}
 }
 
 // Place is where an original is stored.
