@@ -122,6 +122,7 @@ func (x *idLoader) run(ctx context.Context) error {
 			x.isFilling = true
 			x.unread = x.survey.Ranges()
 			x.table.Advance(s.once.lived())
+			x.table.Reserve(min(x.survey.Estimate(x.all.window), x.all.idsMax)) // The next sweep releases what is too much.
 		}
 		if err != nil {
 			return err

@@ -3,6 +3,7 @@ package recentid
 import (
 	"cmp"
 	"slices"
+	"time"
 )
 
 // Survey is the result of the first of two passes over the recent records of a topic. That pass finds the last stamp of
@@ -13,7 +14,9 @@ type Survey struct {
 }
 
 type run struct {
-	lived  int64 // of its last stamp
+	began  int64 // the running time of its first stamp
+	lived  int64 // and that of its last one
+	count  int
 	ranges map[int32]*Range
 }
 
@@ -31,10 +34,12 @@ func (s *Survey) Note(partition int32, o Original) {
 		if s.runs == nil {
 			s.runs = map[uint64]*run{}
 		}
-		r = &run{ranges: map[int32]*Range{}}
+		r = &run{began: o.Lived, ranges: map[int32]*Range{}}
 		s.runs[o.Run] = r
 	}
+	r.began = min(r.began, o.Lived)
 	r.lived = max(r.lived, o.Lived)
+	r.count++
 	in := r.ranges[partition]
 	if in == nil {
 		in = &Range{Run: o.Run, Partition: partition, From: o.Offset}
@@ -45,6 +50,15 @@ func (s *Survey) Note(partition int32, o Original) {
 
 // Age returns the time in ms that has certainly passed since a stamp that was noted.
 func (s *Survey) Age(stamp Stamp) int64 { return s.runs[stamp.Run].lived - stamp.Lived }
+
+// Estimate returns how many ids are within a window, if each run has sent at a steady rate.
+func (s *Survey) Estimate(window time.Duration) (n int) {
+	for _, r := range s.runs {
+		share := float64(window.Milliseconds()) / float64(max(r.lived-r.began, 1))
+		n += int(float64(r.count) * min(share, 1))
+	}
+	return n
+}
 
 // Ranges returns what the second pass must read. The newest run comes first, because an id that was used again after
 // its window must have the place of its last original.

@@ -116,6 +116,17 @@ func (t *Table) Find(d Digest) (Place, bool) {
 // Covers reports whether an age in ms is within the window.
 func (t *Table) Covers(age int64) bool { return age < t.window }
 
+// Reserve makes room for about n ids in a new table, so that adding them needs no rebuilds.
+func (t *Table) Reserve(n int) {
+	if n < Shards {
+		return
+	}
+	t.shards = make([]shard, Shards)
+	for i := range t.shards {
+		t.shards[i].rebuild(t.nowTick, n/Shards)
+	}
+}
+
 // Add adds an id with an age that the table covers. If the table has the id, that keeps its place, and gets the later
 // of the two expiries.
 func (t *Table) Add(d Digest, p Place, age int64) {
