@@ -140,9 +140,6 @@ func withProgramName(text string) string {
 	})
 }
 
-// withoutSuggestions has the files that quote the first lines of oncelog's files.
-var withoutSuggestions = []string{"file-formats.md"}
-
 // lenientValue is the value of a flag that also accepts placeholders.
 type lenientValue struct{ pflag.Value }
 
@@ -221,7 +218,7 @@ func TestSuggestions_WorkAsPrinted(t *testing.T) {
 			return err
 		case d.IsDir() && (name == "testdata" || name == "bin" || name == "test" || name != ".." && name[0] == '.'):
 			return fs.SkipDir
-		case !d.IsDir() && !strings.HasSuffix(name, "_test.go") && !slices.Contains(withoutSuggestions, name):
+		case !d.IsDir() && !strings.HasSuffix(name, "_test.go"):
 			all = append(all, suggestionsIn(t, path)...)
 		}
 		return nil
