@@ -186,7 +186,7 @@ var (
 // errPartlySent makes an error of SendAndWait fatal, because repeating the call would store its first records twice.
 var errPartlySent = errors.New("oncelog: only the first records were sent, and their Acks have their outcome")
 
-// errIDsUnknown makes an error of SendOnce retriable if the store cannot tell yet whether an id is new.
+// errIDsUnknown makes an error of SendOnce retriable if the store does not know yet whether an id is new.
 var errIDsUnknown = errors.New("oncelog: some recent ids are not known")
 
 // ClassOf returns the class of an error of a producer, transaction, group, queue or append. The class

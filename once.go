@@ -25,8 +25,8 @@ import (
 // After any error, it is safe to call SendOnce again with the same id. That call also finds out the outcome after
 // ErrOutcomeUnknown.
 //
-// The id has 1 to 256 bytes, and becomes the header "oncelog.id". A second header, "oncelog.once", tells the record
-// from copies. They replace headers of m with these keys. Records that other calls have written never count as originals.
+// The id has 1 to 256 bytes, and becomes the header "oncelog.id". A second header, "oncelog.once", distinguishes the
+// record from copies. They replace headers of m with these keys. Records that other calls have written never count as originals.
 //
 // The log is the only durable state, so the first call for a topic reads the records of the window. If ctx ends
 // meanwhile, the next call continues. The records must therefore stay for the window. If DeleteRecords removes one

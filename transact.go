@@ -55,7 +55,7 @@ func (s *Store) Transact(ctx context.Context, f func(context.Context, *Txn) erro
 		return s.stoppedErr()
 	}
 	if err := m.connect(ctx); err != nil {
-		return err
+		return definite("the transaction has not begun", err)
 	}
 	return m.producer.Transact(ctx, f)
 }
@@ -79,8 +79,15 @@ func (s *Store) openTransactors(ctx context.Context) {
 	if s.follows || s.options.ReadOnly || s.options.Transactions.ReadOnly {
 		return
 	}
-	if err := s.transactors.abortOrphans(ctx); err != nil {
-		s.warnings().Warn("a transaction that Store.Transact has left in an earlier run holds back readers until its timeout", "error", err)
+	if len(transactIDs.ongoing(s)) == 0 {
+		return
+	}
+	err := s.transactors.abortOrphans(ctx)
+	if err == nil {
+		err = s.Sync(ctx) // The first reader then sees the records behind these transactions.
+	}
+	if err != nil {
+		s.warnings().Warn("a transaction that Store.Transact has left in an earlier run may hold back readers until its timeout", "error", err)
 	}
 }
 

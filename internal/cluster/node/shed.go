@@ -31,7 +31,7 @@ type shedding struct {
 	isAsked  bool      // by the keeper, which applies no entries meanwhile
 	isActive bool      // a majority served without this node at the last tick
 	isLogged bool      // entries were given up since the keeper has asked
-	servedAt time.Time // when the node last told the others that it serves
+	servedAt time.Time // when the node last reported to the others that it serves
 }
 
 // lacksSpace reports whether an error of the store means that its own disk is full.

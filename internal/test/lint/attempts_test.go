@@ -10,9 +10,10 @@ import (
 // triedLocks has, by package and lock, the reason why a failed TryLock leaves no work to the holder.
 var triedLocks = map[[2]string]string{
 	{"", "l.mu"}:                             "the caller waits, assumes that the accumulator has records, or leaves it to the next flush",
-	{"", "p.gate"}:                           "the caller waits",
+	{"", "p.gate"}:                           "the caller waits, or a goroutine does that for it",
 	{"", "r.gate"}:                           "the caller waits",
 	{"", "p.enlisting"}:                      "each append adds its own partition",
+	{"", "t.loading"}:                        "the next sweep tries again",
 	{"broker", "o.draining"}:                 "the write fails",
 	{"internal/partition/segment", "s.mu"}:   "the file stays in the ring",
 	{"internal/partition/segment", "w.mu"}:   "the file stays in the ring",

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -151,12 +152,38 @@ func TestStoreTransact_CrashHoldsNoReaderBack(t *testing.T) {
 		check(view.Close(t.Context()))
 		for range 2 {
 			s := must(oncelog.Open("data", oncelog.Options{FS: crashed, JournalBytes: 4 << 20}))
-			synctest.Wait()
 			wantValues(t, s, "plain")
 			crashed = crashed.CrashClone(oncelog.CrashOptions{})
 			check(s.Close(t.Context()))
 		}
 	})
+}
+
+// TestStoreTransact_NotBegun checks that the caller knows the outcome if its context ends during the start of a producer.
+func TestStoreTransact_NotBegun(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	disk := faultfs.New(oncelog.NewMemFS(), faultfs.Plan{})
+	s := newStore(t, 1, oncelog.Options{FS: disk})
+	check(s.Transact(t.Context(), func(context.Context, *oncelog.Txn) error { // The call below needs a second producer.
+		released := make(chan struct{})
+		defer close(released)
+		disk.SetPlan(faultfs.Plan{Hook: func(op faultfs.Op) error {
+			if op.Kind == faultfs.Sync {
+				cancel()
+				select {
+				case <-released:
+				case <-time.After(200 * time.Millisecond): // The caller may make the flush itself.
+				}
+			}
+			return nil
+		}})
+		err := s.Transact(ctx, sending("a", 0))
+		if !errors.Is(err, context.Canceled) || errors.Is(err, oncelog.ErrOutcomeUnknown) {
+			t.Errorf("got %v, want context.Canceled with a known outcome", err)
+		}
+		return nil
+	}))
 }
 
 // TestStoreTransact_FailedPartition checks that a transaction which waits for a partition does not hold up the calls that

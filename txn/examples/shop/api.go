@@ -144,7 +144,7 @@ type mistake struct{ error }
 
 func (m mistake) Unwrap() error { return m.error }
 
-// statusOf tells the client's mistakes from the failures after which it should repeat its request.
+// statusOf distinguishes the client's mistakes from the failures after which it should repeat its request.
 func statusOf(err error) int {
 	_, isLong := errors.AsType[*http.MaxBytesError](err)
 	_, isMistake := errors.AsType[mistake](err)

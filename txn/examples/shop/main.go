@@ -1,5 +1,5 @@
-// Shop is an HTTP service that is exactly once from the client's request to the last system. It stores orders and
-// payments, joins them into receipts, and delivers those to a warehouse in bulk. docs/how-to/service.md explains it.
+// Command shop is an HTTP service that is exactly once from the client's request to the last system. It stores orders
+// and payments, joins them into receipts, and delivers those to a warehouse in bulk. docs/how-to/service.md explains it.
 //
 //	shop -data shop-data -listen localhost:8080 -admin localhost:6060
 package main

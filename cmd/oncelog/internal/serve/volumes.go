@@ -16,7 +16,7 @@ type mount struct {
 }
 
 // temporaryVolumes matches the directories that a runtime creates for one container or pod. They lie on the host's
-// disk, so only their names tell them from the volumes that stay. The beginning of a name depends on the host.
+// disk, so only their names distinguish them from the volumes that stay. The beginning of a name depends on the host.
 //
 // The patterns for anonymous volumes end with the volume. A cluster that runs in Docker, such as kind, keeps its
 // persistent volumes inside one.

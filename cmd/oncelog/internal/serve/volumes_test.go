@@ -29,7 +29,7 @@ func TestVolumes_Temporary(t *testing.T) {
 	for source, want := range map[string]bool{
 		anonymousVolume:     true,
 		"/volumes/ID/_data": true, // Docker has a disk of its own.
-		"/home/ann/.local/share/containers/storage/volumes/ID/_data":             true,
+		"/users/ann/.local/share/containers/storage/volumes/ID/_data":            true,
 		"/var/lib/nerdctl/1935db59/volumes/default/ID/_data":                     true,
 		"/var/lib/containerd/io.containerd.grpc.v1.cri/containers/ID/volumes/ID": true,
 		"/containers/storage/overlay-containers/ID/userdata/mounts/ID":           true,
