@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"sync"
 	"time"
 
@@ -26,7 +27,8 @@ import (
 // ErrOutcomeUnknown.
 //
 // The id has 1 to 256 bytes, and becomes the header "oncelog.id". A second header, "oncelog.once", distinguishes the
-// record from copies. They replace headers of m with these keys. Records that other calls have written never count as originals.
+// record from copies. They replace headers of m with these keys. Records that other calls have written never count as
+// originals.
 //
 // The log is the only durable state, so the first call for a topic reads the records of the window. If ctx ends
 // meanwhile, the next call continues. The records must therefore stay for the window. If DeleteRecords removes one
@@ -106,14 +108,37 @@ func (p *Producer) checkOnce(ctx context.Context, topic, id string, m *Message) 
 
 // sendOriginal sends the record of an id that the caller has claimed, and waits for it.
 func (p *Producer) sendOriginal(ctx context.Context, ids *topicIDs, digest recentid.Digest, id string, m *Message) (Ack, error) {
+	var isBusy bool
 	ack, err := func() (ack Ack, err error) {
-		defer func() { ids.noteSent(digest, ack) }() // A panic must end the claim too.
+		defer func() { isBusy = ids.noteSent(digest, ack) }() // A panic must end the claim too.
 		return p.sendStamped(ctx, ids, id, m)
 	}()
 	if err != nil {
 		return Ack{}, err
 	}
+	if isBusy {
+		done := ack.sent.gather(ctx)
+		defer done()
+	}
 	return ack, ids.await(ctx, digest, ack)
+}
+
+// gather lets concurrent callers share an open batch and its wait. One flush wakes many of them, and each would
+// otherwise append a batch with only its own record. So the first caller yields before it appends the batch, and the
+// others sleep until it calls done. That only delays them: each then asks the batch for the outcome itself.
+func (s *sent) gather(ctx context.Context) (done func()) {
+	if s.gathered.Load() == nil {
+		own := make(chan struct{})
+		if s.gathered.CompareAndSwap(nil, &own) {
+			runtime.Gosched()
+			return func() { close(own) }
+		}
+	}
+	select {
+	case <-*s.gathered.Load():
+	case <-ctx.Done():
+	}
+	return func() {}
 }
 
 var stampedHeaders = sync.Pool{New: func() any { return new(recentid.Headers) }}

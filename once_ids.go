@@ -22,6 +22,8 @@ const (
 	onceWindowMax     = 365 * 24 * time.Hour
 	// sweepIntervalMax is the longest time between two sweeps, while a topic has ids.
 	sweepIntervalMax = 10 * time.Second
+	// busyCalls is the number of concurrent calls for each partition from which sharing their batches pays.
+	busyCalls = 8
 )
 
 // onceIDs has the ids that SendOnce remembers in a store. Package recentid explains the mechanism. Each term of a
@@ -35,6 +37,7 @@ type onceIDs struct {
 
 	topics    sync.Map     // the *topicIDs of each name for which SendOnce was called
 	savedSpan atomic.Int64 // the last result of Clock.Since that is known to be on the disk
+	checkedAt atomic.Int64 // the timestamp for which that was last checked
 
 	mu        sync.Mutex // guards the next three, which lived needs with Options.Now; the clock's lock comes after it
 	span      int64      // the result of Clock.Since in its last call
@@ -95,12 +98,16 @@ func (o *onceIDs) checkTopic(name string) error {
 func (o *onceIDs) timestamp(ctx context.Context) (int64, error) {
 	s := o.store
 	now := s.now().UnixMilli()
+	if now == o.checkedAt.Load() { // A step would have changed the time.
+		return now, nil
+	}
 	if span := s.clock.Since(); span != o.savedSpan.Load() {
 		if err := s.catalog.SaveClockGap(ctx); err != nil {
 			return 0, err
 		}
 		o.savedSpan.Store(span)
 	}
+	o.checkedAt.Store(now)
 	return now, nil
 }
 
@@ -225,16 +232,19 @@ func (t *topicIDs) admitLocked(now int64) error {
 	return nil
 }
 
-// noteSent ends a claim. The Ack is zero if no record was sent.
-func (t *topicIDs) noteSent(d recentid.Digest, ack Ack) {
+// noteSent ends a claim. The Ack is zero if no record was sent. It reports whether so many calls are in progress that
+// they can share batches.
+func (t *topicIDs) noteSent(d recentid.Digest, ack Ack) (isBusy bool) {
 	t.mu.Lock()
 	if ack.sent == nil {
 		delete(t.pending, d)
 	} else {
 		t.pending[d] = ack
 	}
+	isBusy = len(t.pending) >= busyCalls*max(len(t.tenures), 1)
 	t.mu.Unlock()
 	t.claimEnded.Notify()
+	return isBusy
 }
 
 // await waits for the record of a pending id, and returns the error of Ack.Wait.

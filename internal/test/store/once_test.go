@@ -429,24 +429,66 @@ func TestSendOnce_Allocations(t *testing.T) {
 	}
 }
 
-// BenchmarkSendOnce_BesideSendAndWait alternates between the two calls, with 64 goroutines and fsync. The ratio of their
-// rates should be at least 0.8.
+// So many callers share their batches. One that gives up must not keep the others from their answers.
+func TestSendOnce_ManyCallersSomeCancelled(t *testing.T) {
+	const callers, each = 64, 20
+	s := newStore(t, 1, oncelog.Options{})
+	p := newProducer(t, s, oncelog.ProducerOptions{Linger: time.Hour})
+	var offsets [callers * each]int64
+	var senders sync.WaitGroup
+	for c := range callers {
+		senders.Go(func() {
+			for n := c; n < len(offsets); n += callers {
+				id := strconv.Itoa(n)
+				ctx, cancel := context.WithCancel(t.Context())
+				if n%3 == 0 {
+					go cancel()
+				}
+				ack, _, err := p.SendOnce(ctx, "t", id, message("", id))
+				cancel()
+				if n%3 == 0 && errors.Is(err, context.Canceled) {
+					ack, _, err = p.SendOnce(t.Context(), "t", id, message("", id))
+				}
+				check(err)
+				offsets[n] = must(ack.Wait(t.Context()))
+			}
+		})
+	}
+	senders.Wait()
+	stored := valuesOf(t, s, oncelog.ReadCommitted)
+	if len(stored) != len(offsets) {
+		t.Fatalf("the topic has %d records, want %d", len(stored), len(offsets))
+	}
+	for n, offset := range offsets {
+		if stored[offset] != strconv.Itoa(n) {
+			t.Errorf("id %d has got offset %d, which has the record of id %s", n, offset, stored[offset])
+		}
+	}
+}
+
+// BenchmarkSendOnce_BesideSendAndWait alternates between the two calls, with 64 goroutines and fsync. The median ratio of
+// their rates should be at least 0.8.
 func BenchmarkSendOnce_BesideSendAndWait(b *testing.B) {
-	const n = 64_000
+	const n = 16_000
 	_, p := openOnDisk(b, b.TempDir(), oncelog.Options{OnceIDsMax: 1 << 30})
+	fillOnce(b, p, 0, n, false) // The first append creates the journal.
 	took := map[bool]time.Duration{}
-	sent := 0
+	var ratios []float64
 	for b.Loop() {
+		round := map[bool]time.Duration{}
 		for _, withIDs := range []bool{true, false} {
 			began := time.Now()
-			fillOnce(b, p, sent, n, withIDs)
-			took[withIDs] += time.Since(began)
+			fillOnce(b, p, n*len(ratios), n, withIDs)
+			round[withIDs] = time.Since(began)
+			took[withIDs] += round[withIDs]
 		}
-		sent += n
+		ratios = append(ratios, round[false].Seconds()/round[true].Seconds())
 	}
-	b.ReportMetric(float64(sent)/took[true].Seconds(), "SendOnce/s")
-	b.ReportMetric(float64(sent)/took[false].Seconds(), "SendAndWait/s")
-	b.ReportMetric(took[false].Seconds()/took[true].Seconds(), "ratio")
+	slices.Sort(ratios)
+	sent := float64(n * len(ratios))
+	b.ReportMetric(sent/took[true].Seconds(), "SendOnce/s")
+	b.ReportMetric(sent/took[false].Seconds(), "SendAndWait/s")
+	b.ReportMetric(ratios[len(ratios)/2], "ratio")
 }
 
 // BenchmarkSendOnce_LoadMillion measures the first call after a start, which reads a million ids.
