@@ -199,6 +199,10 @@ func TestClose_Again(t *testing.T) {
 			t.Errorf("close again: %v", err)
 		}
 	}
+	// Close waits only for the decision to abort. ReadTopic waits for its marker, but not until the transaction times out.
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	check(s.ReadTopic(ctx, "t", func(*oncelog.Record) error { return nil }))
 	if got := valuesOf(t, s, oncelog.ReadCommitted); !slices.Equal(got, []string{"x"}) {
 		t.Errorf("shown are %q", got)
 	}
