@@ -52,11 +52,9 @@ func (c *counters) findings() (l findingList) {
 		l.add(true, unfit(c.Unfit))
 	}
 	full := "Records are refused: the disk is full"
-	resume := " Writes resume as soon as there is space."
+	const resume = " If the disk has free bytes, check its inodes with 'df -i'. Writes resume as soon as there is space."
 	if m.MissingBytes > 0 {
 		full += ", and needs " + ui.SizeText(m.MissingBytes) + " more"
-	} else {
-		resume = " If the disk has free bytes, check its inodes with 'df -i'." + resume
 	}
 	l.add(m.Full, finding{levelDown, full, freeSpace + resume, "topics"})
 	if m.JournalErr != nil {
