@@ -24,7 +24,7 @@ import (
 //     applies entries nor leads before a copy has reached the first entry that is left. That also holds after a restart.
 //
 // The node could refuse entries instead. It would then free nothing that it has taken before, and would be far behind
-// when the cluster needs it. The log keeps two small files for that, which it uses in turn.
+// when the cluster needs it. The log keeps two small files for that, and alternates between them.
 
 // shedding is what the loop knows for that.
 type shedding struct {
