@@ -27,12 +27,17 @@ func JoinRepeated(flags *pflag.FlagSet, name string) {
 // would win, and 010 would be 8.
 func guardFlags(cmd *cobra.Command) {
 	guard := func(f *pflag.Flag) {
-		if _, done := f.Value.(*guardedValue); done {
+		switch f.Value.(type) {
+		case *guardedValue, guardedBool:
 			return
 		}
 		_, collects := f.Value.(Collector)
 		_, joins := f.Annotations[joinsAnnotation]
-		f.Value = &guardedValue{Value: f.Value, collects: collects, joins: joins}
+		guarded := &guardedValue{Value: f.Value, collects: collects, joins: joins}
+		f.Value = guarded
+		if guarded.Type() == "bool" {
+			f.Value = guardedBool{guarded}
+		}
 		if f.DefValue == "[]" || f.DefValue == "0s" { // the help omits these defaults only for the types that it knows
 			f.DefValue = ""
 		}
@@ -53,6 +58,11 @@ type guardedValue struct {
 	collects, joins bool
 	given           []string
 }
+
+// guardedBool is the guardedValue of a flag that needs no value. pflag's help recognizes such a flag by its method.
+type guardedBool struct{ *guardedValue }
+
+func (guardedBool) IsBoolFlag() bool { return true }
 
 func (v *guardedValue) Set(text string) error {
 	text, err := inDecimal(v.Type(), text)
