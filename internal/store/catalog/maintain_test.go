@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -49,10 +50,11 @@ func TestMaintenance_Checkpoints(t *testing.T) {
 		if got := c.CheckpointWrites(); got != writes {
 			t.Errorf("%d rewrites although nothing happened", got-writes)
 		}
-		mustAppend(t, c, at("a", 0), numbers(200)...)
+		// A checkpoint could begin between several appends, and would rightly leave the later ones.
+		mustAppend(t, c, at("a", 0), strings.Repeat("v", int(o.CheckpointBytes)))
 		time.Sleep(2 * time.Second)
-		if got := recordedPoint(t, mem); got != 201 {
-			t.Errorf("recovery point %d after many bytes, want 201", got)
+		if got := recordedPoint(t, mem); got != 2 {
+			t.Errorf("recovery point %d after many bytes, want 2", got)
 		}
 		mustClose(t, c)
 	})
