@@ -1,0 +1,274 @@
+// Package pins keeps a store from changing bytes that something else still needs.
+//
+// A node's Raft log refers to bytes in the segments instead of storing them again. The store knows nothing of that.
+// It gets an FS of this package, which sees every way in which a file can lose bytes: a write, a truncation, a writable
+// mapping, a removal, and a rename of the file or of a directory above it. If such an operation touches pinned bytes,
+// their holders are rescued first, and if that fails, the operation fails and has changed nothing.
+//
+// Recovery, retention, compaction, erasure, tiering, deleted topics, copies, repairs and a detach therefore need no
+// code of their own, and neither will anything that is added later.
+package pins
+
+import (
+	"io/fs"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+// Range is the bytes from From on and below To of the file with a clean name.
+type Range struct {
+	Name     string
+	From, To int64
+}
+
+// FS is a file system in which holders of type H pin bytes. It is safe for concurrent use.
+type FS[H comparable] struct {
+	vfs.Wrapper
+	rescue func([]H) error
+
+	mu       sync.Mutex          // leaf; guards all below, and the nodes
+	nodes    map[string]*node[H] // of the files that are open for writing or have pins, by name
+	below    map[string]int      // by directory: how many of those files are below it
+	unnaming []string            // files and directories that are being removed, renamed or replaced
+}
+
+// node is what is known of one file.
+type node[H comparable] struct {
+	name     string // "" once the file has none
+	writers  int    // open descriptors
+	pins     []pin[H]
+	changing []span // by running operations
+}
+
+type pin[H comparable] struct {
+	span
+	holder H
+}
+
+type span struct{ from, to int64 }
+
+var wholeFile = span{0, math.MaxInt64}
+
+func (s span) overlaps(other span) bool { return s.from < other.to && other.from < s.to }
+
+// New returns an FS without pins. It calls rescue before an operation that touches the pins of some holders, on that
+// operation's goroutine. rescue may be called concurrently, with the same holder several times, and with holders that
+// were just released. It should release those that no longer need their bytes.
+func New[H comparable](fsys vfs.FS, rescue func([]H) error) *FS[H] {
+	return &FS[H]{Wrapper: vfs.Wrapper{FS: fsys}, rescue: rescue, nodes: map[string]*node[H]{}, below: map[string]int{}}
+}
+
+// Hold pins bytes of a file that is open for writing, and reports whether it did. It declines while an operation that
+// may change them is running, and if the open file has lost its name.
+func (p *FS[H]) Hold(holder H, r Range) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	n, s := p.nodes[r.Name], span{r.From, r.To}
+	if n == nil || n.writers == 0 || slices.ContainsFunc(n.changing, s.overlaps) {
+		return false
+	}
+	if slices.ContainsFunc(p.unnaming, func(name string) bool { return isWithin(r.Name, name) }) {
+		return false
+	}
+	n.pins = append(n.pins, pin[H]{s, holder})
+	return true
+}
+
+// Restore pins bytes that an earlier process has pinned. No operation may be running.
+func (p *FS[H]) Restore(holder H, r Range) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	n := p.nodeLocked(r.Name)
+	n.pins = append(n.pins, pin[H]{span{r.From, r.To}, holder})
+}
+
+// Release removes the pins of all holders for which isDone returns true. That function must not block.
+func (p *FS[H]) Release(isDone func(H) bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, n := range p.nodes {
+		n.pins = slices.DeleteFunc(n.pins, func(one pin[H]) bool { return isDone(one.holder) })
+		p.forgetIfUnusedLocked(n)
+	}
+}
+
+func (p *FS[H]) nodeLocked(name string) *node[H] {
+	n := p.nodes[name]
+	if n == nil {
+		n = new(node[H])
+		p.nameLocked(n, name)
+	}
+	return n
+}
+
+// nameLocked gives a node another name, or with "" none.
+func (p *FS[H]) nameLocked(n *node[H], name string) {
+	if n.name != "" {
+		delete(p.nodes, n.name)
+		p.countLocked(n.name, -1)
+	}
+	if n.name = name; name != "" {
+		if other := p.nodes[name]; other != nil { // It was opened during the rename.
+			p.nameLocked(other, "")
+		}
+		p.nodes[name] = n
+		p.countLocked(name, 1)
+	}
+}
+
+// countLocked changes the count of all directories above a file.
+func (p *FS[H]) countLocked(name string, by int) {
+	for end := strings.LastIndexByte(name, filepath.Separator); end > 0; end = strings.LastIndexByte(name[:end], filepath.Separator) {
+		dir := name[:end]
+		if p.below[dir] += by; p.below[dir] == 0 {
+			delete(p.below, dir)
+		}
+	}
+}
+
+// withinLocked returns the node of a file, or those below a directory.
+func (p *FS[H]) withinLocked(name string) (nodes []*node[H]) {
+	if n := p.nodes[name]; n != nil {
+		return append(nodes, n)
+	}
+	if p.below[name] == 0 {
+		return nil
+	}
+	for _, n := range p.nodes {
+		if isWithin(n.name, name) {
+			nodes = append(nodes, n)
+		}
+	}
+	return nodes
+}
+
+func (p *FS[H]) forgetIfUnusedLocked(n *node[H]) {
+	if n.writers == 0 && len(n.pins) == 0 {
+		p.nameLocked(n, "")
+	}
+}
+
+// appendHolders appends the holders whose pins overlap a span.
+func (n *node[H]) appendHolders(holders []H, s span) []H {
+	for _, one := range n.pins {
+		if one.overlaps(s) {
+			holders = append(holders, one.holder)
+		}
+	}
+	return holders
+}
+
+func (p *FS[H]) rescueAll(holders []H) error {
+	if len(holders) == 0 {
+		return nil
+	}
+	return p.rescue(holders)
+}
+
+// isWithin reports whether a name is another one, or lies below it.
+func isWithin(name, other string) bool {
+	rest, found := strings.CutPrefix(name, other)
+	return found && (rest == "" || rest[0] == filepath.Separator)
+}
+
+// OpenFile implements vfs.FS.
+func (p *FS[H]) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
+	if flag&(os.O_WRONLY|os.O_RDWR|os.O_TRUNC) == 0 {
+		return p.FS.OpenFile(name, flag, perm)
+	}
+	p.mu.Lock()
+	f := &file[H]{fsys: p, node: p.nodeLocked(filepath.Clean(name))}
+	f.node.writers++
+	p.mu.Unlock()
+
+	var emptied span
+	if flag&os.O_TRUNC != 0 {
+		emptied = wholeFile
+	}
+	err := f.change(emptied, func() (err error) {
+		f.File, err = p.FS.OpenFile(name, flag, perm)
+		return err
+	})
+	if err != nil {
+		f.leave()
+		return nil, err
+	}
+	return f, nil
+}
+
+// Remove implements vfs.FS.
+func (p *FS[H]) Remove(name string) error {
+	clean := filepath.Clean(name)
+	return p.unname([]string{clean}, func() error {
+		err := p.FS.Remove(name)
+		if err == nil {
+			p.move(clean, "")
+		}
+		return err
+	})
+}
+
+// Rename implements vfs.FS.
+func (p *FS[H]) Rename(oldname, newname string) error {
+	from, to := filepath.Clean(oldname), filepath.Clean(newname)
+	return p.unname([]string{from, to}, func() error {
+		err := p.FS.Rename(oldname, newname)
+		if err == nil && from != to {
+			p.move(to, "")
+			p.move(from, to)
+		}
+		return err
+	})
+}
+
+// unname calls an operation that takes some names away from their files and directories.
+func (p *FS[H]) unname(names []string, do func() error) error {
+	var holders []H
+	p.mu.Lock()
+	p.unnaming = append(p.unnaming, names...)
+	for _, name := range names {
+		for _, n := range p.withinLocked(name) {
+			holders = n.appendHolders(holders, wholeFile)
+		}
+	}
+	p.mu.Unlock()
+
+	err := p.rescueAll(holders)
+	if err == nil {
+		err = do()
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, name := range names {
+		p.unnaming = without(p.unnaming, name)
+	}
+	return err
+}
+
+// move follows the rename of a file or directory, or with an empty target its removal. Pins that are left refer to the
+// old name, so they end.
+func (p *FS[H]) move(from, to string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, n := range p.withinLocked(from) {
+		n.pins = nil
+		if to == "" || n.writers == 0 {
+			p.nameLocked(n, "")
+		} else {
+			p.nameLocked(n, to+n.name[len(from):])
+		}
+	}
+}
+
+// without removes one occurrence of a value from a list.
+func without[T comparable](list []T, value T) []T {
+	i := slices.Index(list, value)
+	return slices.Delete(list, i, i+1)
+}
