@@ -299,6 +299,9 @@ func (l *Log) appendLocked(a *Appended, r *request, d *batch.Draft) error {
 	r.header.BaseOffset = end
 	var at wal.Target
 	err := l.makeRoomLocked(&r.header, r.now, r.reserve)
+	if err == nil && l.o.role != nil {
+		err = l.ahead.allow(l.active.Size() + int64(r.header.Size))
+	}
 	if err == nil {
 		at, err = l.reserveLocked(end, r.header.Size)
 	}

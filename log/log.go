@@ -33,6 +33,8 @@ type Log struct {
 	swaps      swaps
 	jobs       jobs
 	advance    advance
+	ahead      ahead // guarded by appendMu
+	forecast   forecast
 	idle       idleTimes
 	lag        lag
 	alone      standalone // guarded by maintainMu

@@ -152,11 +152,11 @@ func (l *Log) storeRunLocked(raw []byte, h batch.Header, run *replicaRun, now in
 	if err := l.roomForRunLocked(h, run, now); err != nil {
 		return err
 	}
-	at, err := l.reserveLocked(run.BaseOffset, wal.RoomFor(len(raw), run.batches))
+	at, isStored, err := l.reserveRunLocked(run)
 	if err != nil {
 		return err
 	}
-	if at != wal.TargetBuffer { // else batch by batch, as they are applied
+	if at != wal.TargetBuffer && !isStored { // else batch by batch, as they are applied
 		err = l.writeLocked(at, raw, nil)
 	}
 	if err == nil {
@@ -173,6 +173,20 @@ func (l *Log) storeRunLocked(raw []byte, h batch.Header, run *replicaRun, now in
 	}
 	l.appends++
 	return nil
+}
+
+// reserveRunLocked is reserveLocked for a run. It also reports whether the run was written ahead.
+func (l *Log) reserveRunLocked(run *replicaRun) (at wal.Target, isStored bool, err error) {
+	pos := l.active.Size()
+	if l.journal() != nil && l.ahead.take(pos, run) {
+		l.active.Buffer().Skip()
+		return wal.TargetSegment, true, nil
+	}
+	if err := l.ahead.allow(pos + int64(run.Size)); err != nil {
+		return 0, false, err
+	}
+	at, err = l.reserveLocked(run.BaseOffset, wal.RoomFor(run.Size, run.batches))
+	return at, false, err
 }
 
 // applyReplicaLocked adds written batches to the indexes and the producer state one by

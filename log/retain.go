@@ -95,7 +95,7 @@ func (l *Log) rollForRetention() error {
 		return nil
 	}
 	err := l.writable()
-	if err == nil && l.active.Size() > 0 {
+	if err == nil && l.active.Size() > 0 && len(l.ahead.frames) == 0 {
 		err = l.rollLocked(l.front.LogEnd(), now, 0)
 	}
 	l.appendMu.Unlock()

@@ -65,6 +65,9 @@ func (l *Log) sealable() bool {
 // segment may exist, and appends to the old one would overlap it. The append lock is released
 // while the file is created.
 func (l *Log) rollLocked(base, now, room int64) error {
+	if len(l.ahead.frames) > 0 {
+		return lackErasure
+	}
 	last := l.active
 	prepared := l.advance.beginRoll(last)
 	next, err := l.createNextLocked(base, prepared, room)
@@ -117,6 +120,7 @@ func (l *Log) createSegment(base int64, prepared bool, room int64) (*segment.Seg
 // activateLocked makes a new segment the active one.
 func (l *Log) activateLocked(s *segment.Segment, now int64) {
 	l.active, l.rollAfter, l.opening.asLeft = s, now, false
+	l.ahead = ahead{}
 	l.unsyncedNames.Add(1)
 	var segments []*segment.Segment
 	if v := l.view.Load(); v != nil {

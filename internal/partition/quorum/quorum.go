@@ -51,6 +51,10 @@ const LevelTier = 3
 // that supports less would compact that topic like any other.
 const LevelQueues = 3
 
+// LevelWriteOnce is the feature level of a cluster from which a node's Raft log may refer to its segments. A program
+// that supports less cannot read that directory.
+const LevelWriteOnce = 4
+
 // Quorum commits the entries of one term.
 type Quorum interface {
 	// Buffer returns an empty slice with room for size bytes. The store appends an entry to it,

@@ -247,6 +247,29 @@ func (s *Segment) KeepOpen(do func() error) error {
 	return err
 }
 
+// WithFile calls do with the file of an unsealed segment, without its write buffer. The descriptor stays open
+// meanwhile, so that a sync after a write cannot lack one. Any goroutine may call it. It returns ErrGone if the segment
+// is sealed or retired.
+func (s *Segment) WithFile(do func(vfs.File) error) error {
+	if !s.Unsealed() {
+		return ErrGone
+	}
+	h, err := s.Acquire()
+	if err != nil {
+		return err
+	}
+	defer h.Release() // That closes the file only if the segment was closed, and do has synced what it needs.
+	if h.writable == nil {
+		return ErrGone
+	}
+	d, err := h.writable.acquire()
+	if err != nil {
+		return err
+	}
+	defer d.release()
+	return do(h.writable)
+}
+
 // Datasync syncs the file without the write buffer.
 func (s *Segment) Datasync() error { return s.active.file.Datasync() }
 

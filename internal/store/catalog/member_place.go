@@ -1,0 +1,73 @@
+package catalog
+
+import (
+	"slices"
+
+	"github.com/oncelog/oncelog/internal/partition/quorum"
+	"github.com/oncelog/oncelog/log"
+)
+
+// placed is a portion and its place.
+type placed struct {
+	quorum.Portion
+	log     *log.Log
+	segment int64
+}
+
+// Portions returns the portions of at least so many bytes that some entries have. One goroutine calls it with the
+// entries of each large write of the Raft log, in their order. It does no I/O.
+func (m *Member) Portions(entries [][]byte, least int64) (portions []quorum.Portion) {
+	var all []placed
+	newest := map[*log.Log]int{} // index in all
+	m.eachFrame(entries, func(l *log.Log, f quorum.Frame) {
+		segment, pos, isKnown := own(l).Foresee(f.Batches)
+		if !isKnown {
+			return
+		}
+		i, found := newest[l]
+		if !found || all[i].segment != segment || all[i].Pos+all[i].Size != pos {
+			i = len(all)
+			newest[l] = i
+			all = append(all, placed{quorum.Portion{Pos: pos}, l, segment})
+		}
+		all[i].Frames = append(all[i].Frames, f)
+		all[i].Size += int64(len(f.Batches))
+	})
+	for _, p := range slices.DeleteFunc(all, func(p placed) bool { return p.Size < least }) {
+		if own(p.log).PrepareStore(p.segment, &p.Portion) {
+			portions = append(portions, p.Portion)
+		}
+	}
+	return portions
+}
+
+// eachFrame calls do for the frames of the entries whose partitions are open. It leaves malformed entries to Apply.
+func (m *Member) eachFrame(entries [][]byte, do func(*log.Log, quorum.Frame)) {
+	for i, entry := range entries {
+		if len(entry) == 0 {
+			continue
+		}
+		kind, body, err := quorum.Parse(entry)
+		for err == nil && kind == quorum.KindRun && len(body) > 0 {
+			key, batches, rest, err := quorum.NextFrame(body)
+			if err != nil {
+				break
+			}
+			if p := m.c.byKey(key); p != nil && p.log != nil {
+				do(p.log, quorum.Frame{Entry: i, At: len(entry) - len(rest) - len(batches), Batches: batches})
+			}
+			body = rest
+		}
+	}
+}
+
+// EraseReplaced erases what the segments have taken of entries that were replaced. The member must have applied an
+// entry of the term, so that no entry of an earlier one can follow.
+func (m *Member) EraseReplaced(term int32) error {
+	for _, p := range m.c.serving() {
+		if err := own(p.log).EraseAhead(term); err != nil {
+			return m.fail(err)
+		}
+	}
+	return nil
+}
