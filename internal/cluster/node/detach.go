@@ -114,7 +114,7 @@ func detach(ctx context.Context, dir *replica.Dir) (Detached, error) {
 	if err != nil {
 		return Detached{}, err
 	}
-	d := &detachment{dir: dir, log: newLog(dir, 0, nil)}
+	d := &detachment{dir: dir, log: newLog(dir, 0, nil, nil)}
 	defer d.log.Close() // it is closed before it is removed
 	if err := d.readState(); err != nil {
 		return Detached{}, err
@@ -183,11 +183,17 @@ func (d *detachment) convert(ctx context.Context) (err error) {
 	}
 	// A failed detach must leave no clean mark after a crash, or the next one would take the partitions for whole.
 	r.SetReplayEnd(math.MaxUint64)
-	err = d.applyLog(ctx, r)
+	err = d.log.Fill(r.Applied()) // The log is forgotten before the store is closed, and a second detach needs these.
+	if err == nil {
+		err = d.applyLog(ctx, r)
+	}
 	if err == nil {
 		err = d.recordDoubts(clean && !d.RolledBack)
 	}
-	if err = errors.Join(err, d.log.Close()); err != nil {
+	if err == nil {
+		err = d.log.Forget()
+	}
+	if err != nil {
 		return errors.Join(err, r.Close(ctx))
 	}
 	r.SetReplayEnd(0)
@@ -224,6 +230,9 @@ func (d *detachment) applyLog(ctx context.Context, r *replica.Replica) error {
 	}
 	for r.Applied() < end && !r.NeedsCopy() {
 		entries, err := d.log.Entries(r.Applied()+1, end+1, applyBytes)
+		if errors.Is(err, raftlog.ErrNoRoom) {
+			return err
+		}
 		if err != nil {
 			if d.Lost == nil {
 				d.Lost = fmt.Errorf("the entries %d to %d: %w", r.Applied()+1, end, err)

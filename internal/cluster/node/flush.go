@@ -30,6 +30,7 @@ type flush struct {
 	bytes     int64
 	behind    int           // the number of writes in flight at its start
 	responses []*pb.Message // are delivered when this write and all earlier ones are durable
+	isBulk    bool          // the segments take most of it
 	done      chan struct{}
 	took      time.Duration // set before done is closed
 }
@@ -38,6 +39,9 @@ type flush struct {
 func (f *flushes) depth() int {
 	if !vfs.SyncErrorsReachAll {
 		return 1
+	}
+	if n := len(f.inFlight); n > 0 && f.inFlight[n-1].isBulk { // The next portions are copied while these are synced.
+		return max(f.gate.Depth(), bulkDepth)
 	}
 	return f.gate.Depth()
 }
@@ -56,8 +60,11 @@ func (l *loop) appendEntries(entries []*pb.Entry, p raftlog.Progress) error {
 	if err := l.awaitFlushes(l.flushes.depth() - 1); err != nil {
 		return err
 	}
+	if started, err := l.startBulk(entries, bytes, p); started || err != nil {
+		return err
+	}
 	if w := l.log.Start(entries, l.shares, p); w != nil {
-		l.startFlush(w, bytes)
+		l.startFlush(bytes, w.Flush)
 		return nil
 	}
 	if err := l.awaitFlushes(0); err != nil {
@@ -69,16 +76,18 @@ func (l *loop) appendEntries(entries []*pb.Entry, p raftlog.Progress) error {
 	return err
 }
 
-func (l *loop) startFlush(w *raftlog.Flight, bytes int64) {
+// startFlush starts the task that makes the newest write in flight durable.
+func (l *loop) startFlush(bytes int64, makeDurable func()) *flush {
 	f := &flush{began: l.now, bytes: bytes, behind: len(l.flushes.inFlight), done: make(chan struct{})}
 	l.flushes.inFlight = append(l.flushes.inFlight, f)
 	l.tasks.start(func() { // rest waits for it
 		began := l.tasks.now()
-		w.Flush()
+		makeDurable()
 		f.took = l.tasks.now().Sub(began)
 		close(f.done)
 		l.inbox.bell.ring()
 	})
+	return f
 }
 
 // respond delivers the responses to a write once all that was written so far is durable.
@@ -151,6 +160,7 @@ func (l *loop) finishOldest() (responses []*pb.Message, err error) {
 	l.flushes.inFlight = slices.Delete(l.flushes.inFlight, 0, 1)
 	l.flushes.gate.Took(f.took, f.bytes, f.behind)
 	l.noteSync(f.took)
+	l.bulk.noteSync(f.took, f.bytes)
 	l.written = true
 	return f.responses, l.log.Finish()
 }

@@ -23,8 +23,12 @@ import (
 // errReplaced: the cluster has removed the replica, and still has the node.
 var errReplaced = errors.New("the cluster has removed its replica")
 
-func newLog(d *replica.Dir, fileBytes int64, wait raftlog.Wait) *raftlog.Log {
-	return raftlog.New(d.FS(), filepath.Join(d.Path(), replica.LogDir), fileBytes, wait)
+// newLog returns the Raft log of a directory. From then on, nothing in the directory loses a byte that the log needs.
+// failed is called if the log cannot keep that promise in any other way than by refusing changes. It may be nil.
+func newLog(d *replica.Dir, fileBytes int64, wait raftlog.Wait, failed func(error)) *raftlog.Log {
+	l := raftlog.New(d.FS(), filepath.Join(d.Path(), replica.LogDir), fileBytes, wait)
+	d.UseFS(l.StoreFS(failed))
+	return l
 }
 
 func nodeFile(d *replica.Dir) string { return filepath.Join(d.Path(), replica.NodeFile) }
@@ -50,6 +54,7 @@ func newLoop(n *Node) (*loop, error) {
 	l := &loop{Node: n, started: now, now: now, shares: map[*pb.Entry]*raftlog.Share{},
 		contacts: contacts{byAddress: map[string]*contact{}}, trust: trust{}, report: newReport(n.o.listed(), n.dir.DeletingSettings(), now)}
 	l.flushes.gate.Always = vfs.TuningOf(n.dir.FS()).Overlap
+	l.bulk.init(n.dir)
 	state, lost, err := readState(n.dir)
 	if err != nil {
 		return nil, err
@@ -107,7 +112,11 @@ func (l *loop) load(stored uint64) error {
 func (l *loop) save() error {
 	began := l.tasks.now()
 	err := l.saveState(l.state)
-	l.noteSync(l.tasks.now().Sub(began) / nodefile.SyncsPerSave)
+	took := l.tasks.now().Sub(began) / nodefile.SyncsPerSave
+	l.noteSync(took)
+	if err == nil {
+		l.bulk.noteSync(took, 0)
+	}
 	return err
 }
 
@@ -141,7 +150,7 @@ func (l *loop) dropReplica(cause error) error {
 	l.rest()
 	l.state = nodefile.State{Node: l.o.Node, Founding: l.state.Founding, Replica: l.newReplica(), StoreAhead: true, Dismissed: l.state.Dismissed}
 	l.commit = 0
-	if err := l.log.Close(); err != nil {
+	if err := l.log.Forget(); err != nil {
 		return err
 	}
 	return l.save()

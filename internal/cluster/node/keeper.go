@@ -49,6 +49,7 @@ type opening struct {
 	end context.CancelFunc
 
 	logged uint64 // the last index of the Raft log when the store was opened
+	term   uint64 // the store has no portion of a replaced entry from an earlier term; only the keeper uses it
 
 	// Guarded by Node.mu.
 	users        int
@@ -200,6 +201,9 @@ func (k *keeper) serve() error {
 			return err
 		}
 		applied, damaged := k.show()
+		if err := k.eraseReplaced(applied); err != nil {
+			return err
+		}
 		p, h := k.shared()
 		base, last := k.log.Bounds()
 		if goal == 0 || p.commit == 0 {

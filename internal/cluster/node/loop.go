@@ -74,6 +74,7 @@ type loop struct {
 	commitWait commitWait
 	proposals  proposals
 	flushes    flushes
+	bulk       bulk
 	contacts   contacts
 	trust      trust
 	erasure    erasure

@@ -112,7 +112,7 @@ func Open(dir string, o Options) (*Node, error) {
 	n := &Node{o: o, tasks: tasks{o.Scheduler}, dir: d, inbox: box, keeper: newBell(),
 		done: make(chan struct{}), info: slices.Clone(o.Info), holding: holding{state: StateWaiting, free: -1, workers: 2}}
 	n.pace = newPacer(o.CopyBytesPerSecond, n.tasks.now)
-	n.log = newLog(d, o.LogFileBytes, n.awaitFile)
+	n.log = newLog(d, o.LogFileBytes, n.awaitFile, func(err error) { n.stop(err) })
 	d.Confirm, d.Settled = n.Confirm, n.settledElsewhere
 	d.SyncTime = n.syncTimes.Recent
 	d.Level = func() int { return n.Status().Level }

@@ -12,8 +12,8 @@ import (
 )
 
 // LevelMax is the highest feature level that this program supports. Level 2 adds two-phase commit,
-// and level 3 tiered storage and queues.
-const LevelMax = 3
+// level 3 tiered storage and queues, and level 4 writes bulk data once.
+const LevelMax = 4
 
 // Limits of what the layers above pass through a node.
 const (

@@ -49,7 +49,7 @@ func (l *loop) resume() error {
 		if l.state.Begun {
 			return l.startRaft()
 		}
-		if err := l.log.Close(); err != nil {
+		if err := l.log.Forget(); err != nil {
 			return err
 		}
 	}

@@ -6,7 +6,8 @@
 //
 //	magic 8 | version 4 | length 4 | CRC-32C 4 of version, length and text | JSON | zeros up to 16 KiB
 //
-// The magic is "oncenode", the version is 1, and numbers are big-endian. The first valid copy is used. The JSON has
+// The magic is "oncenode", and numbers are big-endian. The version is 1, or 4 from feature level 4 on. That keeps
+// earlier programs from reading a Raft log that refers to the segments. The first valid copy is used. The JSON has
 // these fields:
 //
 //	JSON field               Meaning
@@ -39,14 +40,20 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/crc32c"
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
+	"github.com/oncelog/oncelog/internal/partition/quorum"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 const (
 	magic     = "oncenode"
-	version   = 1
 	headBytes = 20
 	copyBytes = 16 << 10
+)
+
+// Versions of the file. They are those of the directory's format.
+const (
+	firstVersion     = 1
+	writeOnceVersion = 4
 )
 
 // Errors of Read.
@@ -84,6 +91,13 @@ type State struct {
 // release may have been copying, or the Raft log that would bring them to one instant is lost.
 func (s State) MayBeTorn() bool { return s.StoreAhead && !s.StoreTracked }
 
+func (s State) version() uint32 {
+	if s.Members.Level >= quorum.LevelWriteOnce {
+		return writeOnceVersion
+	}
+	return firstVersion
+}
+
 // Read returns the state in a file. Errors: fs.ErrNotExist, ErrDamaged, ErrNewer, those of the file
 // system. The state may not be durable yet: save it before acting on it.
 func Read(fsys vfs.FS, name string) (State, error) {
@@ -119,7 +133,7 @@ func decode(b []byte) (s State, err error) {
 	if string(b[:len(magic)]) != magic || size > len(b)-headBytes || binary.BigEndian.Uint32(b[16:]) != checksum(b, size) {
 		return s, ErrDamaged
 	}
-	if binary.BigEndian.Uint32(b[8:]) != version {
+	if version := binary.BigEndian.Uint32(b[8:]); version != firstVersion && version != writeOnceVersion {
 		return s, ErrNewer
 	}
 	if json.Unmarshal(b[headBytes:headBytes+size], &s) != nil || s.Members.Check() != nil || s.Replica == 0 {
@@ -142,7 +156,7 @@ func encode(s State) ([]byte, error) {
 	}
 	b := make([]byte, copyBytes)
 	copy(b, magic)
-	binary.BigEndian.PutUint32(b[8:], version)
+	binary.BigEndian.PutUint32(b[8:], s.version())
 	binary.BigEndian.PutUint32(b[12:], uint32(len(text)))
 	copy(b[headBytes:], text)
 	binary.BigEndian.PutUint32(b[16:], checksum(b, len(text)))

@@ -109,23 +109,31 @@ func (e *endFile) close() error {
 	return closeFile(f)
 }
 
-// checkEnd returns an ErrDamaged if the log once reached beyond the end of its newest file. A file that
-// is missing, torn or from another log proves nothing.
-func (l *Log) checkEnd(newest *file) error {
+// readEnd returns how far the log of a file once reached. A file that is missing, torn or from another log proves
+// nothing, and gives the zero position.
+func (l *Log) readEnd(newest *file) (position, error) {
 	f, err := l.fsys.Open(filepath.Join(l.dir, endName))
 	if errors.Is(err, fs.ErrNotExist) {
 		l.setLacksEnd(true)
-		return nil
+		return position{}, nil
 	} else if err != nil {
-		return err
+		return position{}, err
 	}
 	defer f.Close()
 	var b [endBytes]byte
 	if _, err := f.ReadAt(b[:], 0); err != nil && err != io.EOF {
-		return err
+		return position{}, err
 	}
 	reached := position{binary.BigEndian.Uint64(b[32:]), int64(binary.BigEndian.Uint64(b[40:]))}
-	if bytes.Equal(b[:], appendEnd(nil, newest.origin, reached)) && (position{newest.sequence, newest.end}).before(reached) {
+	if !bytes.Equal(b[:], appendEnd(nil, newest.origin, reached)) {
+		return position{}, nil
+	}
+	return reached, nil
+}
+
+// checkEnd returns an ErrDamaged if the log once reached beyond the end of its newest file.
+func checkEnd(newest *file, reached position) error {
+	if (position{newest.sequence, newest.end}).before(reached) {
 		return fmt.Errorf("%w: %s cannot be read beyond position %d, but later writes were durable", ErrDamaged, newest.Name(), newest.end)
 	}
 	return nil

@@ -34,7 +34,7 @@ func (l *Log) Begin(o Origin) error {
 		invariant.Check(f.origin != o, "the log begins again at its own origin")
 		others = append(others, f.Name())
 	}
-	if err := l.Close(); err != nil {
+	if err := l.Forget(); err != nil {
 		return err
 	}
 	l.unwant(others...)
@@ -198,7 +198,7 @@ func (l *Log) takeUsed(need, want int64) (vfs.File, int64, error) {
 	size, err := f.Size() // Load accepts an old file that has lost its unused end.
 	size = min(size-size%blockBytes, f.size)
 	// The syncs of an abandoned file may have failed.
-	if err != nil || f.abandoned || size < need || size < want && l.hasSpare(want) {
+	if err != nil || f.abandoned || l.isFilling(f) || size < need || size < want && l.hasSpare(want) {
 		return nil, 0, errors.Join(err, l.giveUp(f))
 	}
 	return f.File, size, nil
@@ -245,9 +245,11 @@ func (l *Log) takeTrimmed() *file {
 	if !l.trimmed(1) {
 		return nil
 	}
+	defer l.releasePins()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f := l.files[0]
+	f.isGone.Store(true)
 	l.files = slices.Delete(l.files, 0, 1)
 	if first := start(l.files); first.Index > l.base.Index {
 		l.base = first

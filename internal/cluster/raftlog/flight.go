@@ -18,6 +18,7 @@ type Flight struct {
 	file   vfs.File
 	direct bool
 	stage  []byte // the log's own memory for direct writes, if no other write uses it
+	bulk   *Bulk  // nil: the write has the data of its entries
 
 	// Set by Flush.
 	err     error
@@ -30,13 +31,21 @@ type Flight struct {
 // Start returns nil if the write cannot overlap others, for example because it replaces entries or needs
 // a new file. The caller then finishes all writes in flight, and calls Append.
 func (l *Log) Start(entries []*pb.Entry, shares map[*pb.Entry]*Share, p Progress) *Flight {
+	return l.start(entries, shares, p, nil)
+}
+
+func (l *Log) start(entries []*pb.Entry, shares map[*pb.Entry]*Share, p Progress, bulk *Bulk) *Flight {
+	size, outlines := sizeOf(entries), [][]byte(nil)
+	if bulk != nil {
+		size, outlines = bulk.size, bulk.outlines
+	}
 	f := l.files[len(l.files)-1]
 	pos := f.end
 	if n := len(l.flights); n > 0 {
 		pos = l.flights[n-1].end
 	}
 	behind := (pos - f.end) / blockBytes
-	if entries[0].GetIndex() != l.Tail()+1 || !f.hasRoom(pos, sizeOf(entries)) || behind > math.MaxUint16 {
+	if entries[0].GetIndex() != l.Tail()+1 || !f.hasRoom(pos, size) || behind > math.MaxUint16 {
 		return nil
 	}
 	file, direct := l.writer.lend(l.fsys, f.Name())
@@ -47,7 +56,10 @@ func (l *Log) Start(entries []*pb.Entry, shares map[*pb.Entry]*Share, p Progress
 	if direct && len(l.flights) == 0 {
 		w.stage = l.writer.stage()
 	}
-	w.encode(f, pos, entries, shares, p)
+	w.encode(f, pos, entries, outlines, shares, p)
+	if w.bulk = bulk; bulk != nil {
+		bulk.reserve(f, &w.write)
+	}
 	l.flights = append(l.flights, w)
 	return w
 }
@@ -62,19 +74,24 @@ func (l *Log) Tail() uint64 {
 
 // Flush writes and syncs the entries. It may run on any goroutine, at the same time as other calls.
 func (w *Flight) Flush() {
-	switch {
-	case w.stage != nil:
-		w.err = writeDirect(w.file, w.stage, w.vectors, w.pos)
-	case w.direct:
-		stage := vfs.TakeStage()
-		w.err = writeDirect(w.file, stage[:], w.vectors, w.pos)
-		stage.Release()
-	default:
-		_, w.err = w.file.WriteVAt(w.vectors, w.pos)
-	}
+	w.err = w.put(w.vectors, w.pos)
 	if w.written = w.err == nil; w.written {
 		w.err = w.file.Datasync()
 	}
+}
+
+// put writes whole blocks.
+func (w *Flight) put(vectors [][]byte, pos int64) error {
+	switch {
+	case w.stage != nil:
+		return writeDirect(w.file, w.stage, vectors, pos)
+	case w.direct:
+		stage := vfs.TakeStage()
+		defer stage.Release()
+		return writeDirect(w.file, stage[:], vectors, pos)
+	}
+	_, err := w.file.WriteVAt(vectors, pos)
+	return err
 }
 
 // Finish adds the entries of the oldest write in flight to the log. Its Flush must have returned. If that
@@ -85,6 +102,7 @@ func (l *Log) Finish() error {
 	l.writer.giveBack(w.file)
 	if w.err != nil || f.abandoned {
 		w.release()
+		w.bulk.drop()
 		if w.written || len(l.flights) > 0 {
 			f.abandoned = true
 		} else { // The next write replaces it, as in flushInline. A full disk may have no room for another file.

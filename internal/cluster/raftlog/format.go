@@ -29,6 +29,9 @@ import (
 //     new file.
 //   - An incomplete write is damage if it is proven or a later file needs its entries, and so is a newest file that is
 //     sealed or too short. Damage in older files that hold only applied entries shortens the log at its start.
+//   - From feature level 4 on, a write can have outlines in place of the data of its entries; see outline.go. The data
+//     of each entry then has a place of whole blocks after the write, in the same order, and the next write follows
+//     these places. Such a write is complete only if the data of its entries can be put together, unless it is proven.
 //
 // A membership change is Raft's ConfChange, with the new protocol.Members as JSON in its context. Raft's own entries
 // are empty. The data of any other entry is an entry of package quorum, followed by its CRC-32C, which the record
@@ -120,9 +123,10 @@ func decodeHeader(b []byte) (header, bool) {
 //	CRC-32C 4 | flags 1 | type 1 | behind 2 | size 4 | checksum of the data 4 | index 8 | term 8 |
 //	commit 8 | applied 8
 //
-// The flags are 1 for the first record of a write, 2 for its last record, and 4 for a mark. The type is Raft's entry
-// type, and size is that of the data. The CRC covers the rest of the record. It continues from the salt in the first
-// record of a write, and from the CRC of the record before in the others, so that parts of two writes never join.
+// The flags are 1 for the first record of a write, 2 for its last record, 4 for a mark, and 8 if an outline follows
+// instead of the data. The type is Raft's entry type. The size and the checksum are those of what follows. The CRC
+// covers the rest of the record. It continues from the salt in the first record of a write, and from the CRC of the
+// record before in the others, so that parts of two writes never join.
 type record struct {
 	flags    uint8
 	kind     pb.EntryType
@@ -136,9 +140,10 @@ type record struct {
 const recordBytes = 48
 
 const (
-	flagFirst = 1 << iota // of its write
-	flagLast              // of its write
-	flagMark              // no entry; its index is that of the entry before
+	flagFirst   = 1 << iota // of its write
+	flagLast                // of its write
+	flagMark                // no entry; its index is that of the entry before
+	flagOutline             // all records of a write have it, or none
 )
 
 // proves returns the position up to which the file was durable when the write at pos began.

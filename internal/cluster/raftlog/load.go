@@ -7,9 +7,12 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
+	"math"
 	"os"
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/basics/crc32c"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -68,6 +71,7 @@ func (l *Log) scanFiles(o Origin, flag int) (newest *file, tail int64, err error
 		err = errors.Join(err, f.Close())
 	}
 	l.adopt(files[n:])
+	l.restorePins()
 	if err == nil && l.base.Index > l.progress.Applied {
 		err = fmt.Errorf("%w: the entries before %s are missing", ErrDamaged, files[n].Name())
 	}
@@ -81,6 +85,10 @@ func (l *Log) takeOver(newest *file, tail int64) error {
 	if _, err := newest.ReadAt(b, tail); err != nil {
 		return err
 	}
+	for pos, data := range newest.unproven { // Their segments may have them in the page cache only.
+		copy(b[pos-tail:], data)
+	}
+	newest.unproven = nil
 	l.unstored = &unstored{pos: tail, bytes: b}
 	if err := l.removeOthersSoon(); err != nil { // first, because it frees space
 		return err
@@ -149,8 +157,11 @@ func (l *Log) openFile(name string, o Origin, flag int) (*file, error) {
 
 // scanNewest reads the newest file, and returns the position of its first write that no other one proves.
 func (l *Log) scanNewest(f *file) (tail int64, err error) {
-	s := scanner{f: f, verify: true, progress: f.progress, marked: true}
-	err = s.scan()
+	reached, err := l.readEnd(f)
+	if err != nil {
+		return 0, err
+	}
+	s, err := l.scanVerified(f, reached)
 	l.progress, l.marked = s.progress, s.marked
 	if err != nil {
 		return 0, err
@@ -174,7 +185,44 @@ func (l *Log) scanNewest(f *file) (tail int64, err error) {
 	if s.err != nil {
 		return 0, s.err
 	}
-	return s.tail, l.checkEnd(f)
+	return s.tail, checkEnd(f, reached)
+}
+
+// scanVerified finds the whole writes of the newest file. It reads the segments only for outlined writes that nothing
+// proves. Damage in a segment therefore never costs the node its vote if the store has applied that entry.
+func (l *Log) scanVerified(f *file, reached position) (*scanner, error) {
+	empty := scanner{f: f, verify: true, limit: math.MaxInt64, progress: f.progress, marked: true}
+	s := empty
+	if err := s.scan(); err != nil {
+		return &s, err
+	}
+	proven := s.tail
+	if reached.sequence == f.sequence {
+		proven = max(proven, reached.pos)
+	}
+	f.unproven = map[int64][]byte{}
+	for _, one := range f.slots {
+		if one.outline == nil || one.pos < proven {
+			continue
+		}
+		data := make([]byte, one.size)
+		err := l.readOutlined(one.outline, data)
+		switch {
+		case err == nil:
+			f.unproven[one.pos] = data
+			continue
+		case vfs.IsOutOfFiles(err):
+			return &s, err
+		case err != errWrongData:
+			return &s, fmt.Errorf("%w: %w", ErrDamaged, err)
+		}
+		s = empty
+		s.limit, f.slots, f.end = one.pos, nil, blockBytes
+		err = s.scan()
+		maps.DeleteFunc(f.unproven, func(pos int64, _ []byte) bool { return pos >= f.end })
+		return &s, err
+	}
+	return &s, nil
 }
 
 // scanOlder reads the files before the newest one backwards, as far as they lead up to it. It returns
@@ -188,7 +236,7 @@ func scanOlder(files []*file) (int, error) {
 		if f.prev.Index >= next.Index { // a later file replaces all its entries
 			continue
 		}
-		if err := (&scanner{f: f}).scan(); err != nil {
+		if err := (&scanner{f: f, limit: math.MaxInt64}).scan(); err != nil {
 			return n, err
 		}
 		if f.lastID().Index < next.Index || f.slot(next.Index).term != next.Term {
@@ -219,7 +267,8 @@ func (f *file) lastID() ID {
 // scanner finds the whole writes of a file.
 type scanner struct {
 	f      *file
-	verify bool // the data too
+	verify bool  // the data too, unless it is outlined
+	limit  int64 // a write that ends after this position does not count
 
 	size     int64
 	window   []byte // the bytes from windowAt on
@@ -256,16 +305,42 @@ func (s *scanner) write() bool {
 		if r.flags&flagMark == 0 {
 			slots = append(slots, one)
 		}
+		isOutline := r.flags&flagOutline != 0
 		if r.id.Index != f.prev.Index+uint64(len(slots)) || one.end() > s.size ||
-			s.verify && !matches(one.kind, s.bytes(one.pos, int(one.size)), one.sum) {
+			s.verify && !isOutline && !matches(one.kind, s.bytes(one.pos, int(one.size)), one.sum) {
 			return false
 		}
-		if pos, chain = one.end(), next; r.flags&flagLast != 0 {
-			s.tail, s.progress, s.marked = max(r.proves(f.end), blockBytes), r.progress, r.flags&flagMark != 0
-			f.slots, f.end = slots, roundUp(pos)
-			return true
+		if pos, chain = one.end(), next; r.flags&flagLast == 0 {
+			continue
 		}
+		end := roundUp(pos)
+		if isOutline {
+			if end, ok = s.takeOutlines(slots[len(f.slots):], end); !ok {
+				return false
+			}
+		}
+		if end > s.limit {
+			return false
+		}
+		s.tail, s.progress, s.marked = max(r.proves(f.end), blockBytes), r.progress, r.flags&flagMark != 0
+		f.slots, f.end = slots, end
+		return true
 	}
+}
+
+// takeOutlines turns the slots of outlines into those of their data, whose places begin at a position. It returns
+// the end of these places, and whether all outlines are whole.
+func (s *scanner) takeOutlines(slots []slot, place int64) (end int64, ok bool) {
+	for i, one := range slots {
+		b := s.bytes(one.pos, int(one.size))
+		d, ok := decodeOutline(b)
+		if !ok || crc32c.Sum(b) != one.sum {
+			return 0, false
+		}
+		slots[i] = outlinedSlot(s.f, one, d, place, needsSegments)
+		place = roundUp(slots[i].end())
+	}
+	return place, place <= s.size
 }
 
 func (s *scanner) record(pos int64, chain uint32) (record, uint32, bool) {

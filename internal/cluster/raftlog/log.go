@@ -6,9 +6,11 @@ import (
 	"slices"
 	"sort"
 	"sync"
+	"sync/atomic"
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"github.com/oncelog/oncelog/internal/cluster/pins"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -46,6 +48,9 @@ type Log struct {
 	fsys      vfs.FS
 	dir       string
 	fileBytes int64
+	pins      *pins.FS[*outline]
+
+	filler filler
 
 	// Of the goroutine that changes the log.
 	progress Progress  // as stored
@@ -79,6 +84,11 @@ type file struct {
 	// abandoned is set if whole writes may lie beyond end. The file takes no more writes, because one that
 	// filled the gap would make those part of the log.
 	abandoned bool
+
+	unproven map[int64][]byte // during Load: the data of the outlined entries that nothing proves, by its place
+
+	isGone    atomic.Bool // it has left the log; set with Log.mu held
+	isFilling bool        // guarded by Log.mu
 }
 
 // slot is what the log remembers of an entry.
@@ -87,6 +97,7 @@ type slot struct {
 	pos       int64 // of its data
 	size, sum uint32
 	kind      pb.EntryType
+	outline   *outline // nil: the data was written
 }
 
 func (s slot) end() int64 { return s.pos + int64(s.size) }
@@ -94,8 +105,10 @@ func (s slot) end() int64 { return s.pos + int64(s.size) }
 // New returns the log in a directory. It does no I/O. A write that needs a new file calls wait if Supply has
 // none ready; it may be nil for a log that is only read.
 func New(fsys vfs.FS, dir string, fileBytes int64, wait Wait) *Log {
-	return &Log{fsys: vfs.Guard(fsys), dir: dir, fileBytes: roundUp(fileBytes),
+	l := &Log{fsys: vfs.Guard(fsys), dir: dir, fileBytes: roundUp(fileBytes),
 		supply: supply{due: make(bell, 1), tried: make(bell, 1), wait: wait}, trash: trash{due: make(bell, 1)}}
+	l.pins = pins.New(fsys, l.rescue)
+	return l
 }
 
 // Bounds returns the entry before the first one, and the last durable one.
@@ -167,7 +180,18 @@ func (l *Log) Within(bytes int64) uint64 {
 	}))
 }
 
-// Close closes the files. The log then has no entries.
+// Forget is Close for a log whose files will never be loaded again, so that the store may change what they refer to.
+func (l *Log) Forget() error {
+	l.mu.Lock()
+	for _, f := range l.files {
+		f.isGone.Store(true)
+	}
+	l.mu.Unlock()
+	l.releasePins()
+	return l.Close()
+}
+
+// Close closes the files. The log then has no entries. StoreFS refuses to change the bytes that they still need.
 func (l *Log) Close() (err error) {
 	l.checkIdle()
 	l.mu.Lock()

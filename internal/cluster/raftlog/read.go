@@ -2,11 +2,11 @@ package raftlog
 
 import (
 	"fmt"
-	"io"
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/oncelog/oncelog/internal/basics/bufpool"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // entryWeight is what an entry counts for besides its data, which limits the number of entries.
@@ -24,7 +24,7 @@ func weight(e *pb.Entry) int { return len(e.Data) + entryWeight }
 type EntryError struct {
 	Index uint64
 	File  string
-	Err   error // of the read; nil: the checksum is wrong
+	Err   error // of the read; nil: bytes are missing or wrong
 }
 
 func (e *EntryError) Error() string {
@@ -38,7 +38,7 @@ func (e *EntryError) Unwrap() error { return ErrDamaged }
 
 // Entries returns entries from lo on and before hi: at least one, and no more once they have about
 // bytesMax. Their data is valid until the log is changed or evicts them, or while the caller holds
-// their ShareOf. Errors: ErrTrimmed, *EntryError.
+// their ShareOf. Errors: ErrTrimmed, *EntryError, and ErrNoRoom without a descriptor for a segment.
 func (l *Log) Entries(lo, hi, bytesMax uint64) ([]*pb.Entry, error) {
 	entries, _, err := l.read(lo, hi, bytesMax, false)
 	return entries, err
@@ -75,10 +75,12 @@ func (l *Log) read(lo, hi, bytesMax uint64, hold bool) (entries []*pb.Entry, sha
 	return entries, shares, nil
 }
 
-// readFile reads the entries of some slots, of which the first has the index lo, with one call.
+// readFile reads the entries of some slots, of which the first has the index lo, with one call. It reads an outlined
+// entry alone.
 func (l *Log) readFile(f *file, lo uint64, slots []slot, bytesMax uint64, pooled bool) (entries []*pb.Entry, shares Shares, _ error) {
 	n, from := 1, slots[0].pos
-	for n < len(slots) && uint64(slots[n].end()-from)+uint64(n)*entryWeight <= bytesMax {
+	outline := slots[0].outline
+	for n < len(slots) && outline == nil && slots[n].outline == nil && uint64(slots[n].end()-from)+uint64(n)*entryWeight <= bytesMax {
 		n++
 	}
 	var b []byte
@@ -88,13 +90,15 @@ func (l *Log) readFile(f *file, lo uint64, slots []slot, bytesMax uint64, pooled
 	} else {
 		b = make([]byte, size)
 	}
-	got, err := f.ReadAt(b, from)
-	if got == len(b) && err == io.EOF {
-		err = nil
+	var err error
+	if outline == nil {
+		err = readWhole(f, b, from)
+	} else {
+		err = l.readOutlined(outline, b)
 	}
 	for i, s := range slots[:n] {
 		data := b[s.pos-from : s.end()-from : s.end()-from]
-		if err != nil || !matches(s.kind, data, s.sum) {
+		if err != nil || outline == nil && !matches(s.kind, data, s.sum) {
 			break
 		}
 		entries = append(entries, &pb.Entry{Index: new(lo + uint64(i)), Term: new(s.term), Type: s.kind.Enum(), Data: data})
@@ -103,6 +107,12 @@ func (l *Log) readFile(f *file, lo uint64, slots []slot, bytesMax uint64, pooled
 		return entries, shares, nil
 	}
 	shares.Release()
+	if vfs.IsOutOfFiles(err) {
+		return nil, nil, OrNoRoom(err)
+	}
+	if err == errWrongData {
+		err = nil
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if lo > l.base.Index && lo <= l.last.Index {

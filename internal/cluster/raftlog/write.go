@@ -5,6 +5,7 @@ import (
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"github.com/oncelog/oncelog/internal/basics/crc32c"
 	"github.com/oncelog/oncelog/internal/basics/invariant"
 )
 
@@ -30,14 +31,22 @@ func sizeOf(entries []*pb.Entry) int64 {
 	return roundUp(size)
 }
 
-// encode fills an empty write with entries for a position of a file, and holds their shares.
-func (w *write) encode(f *file, pos int64, entries []*pb.Entry, shares map[*pb.Entry]*Share, p Progress) {
+// encode fills an empty write with entries for a position of a file, and holds their shares. Unless outlines is nil,
+// they take the place of the data.
+func (w *write) encode(f *file, pos int64, entries []*pb.Entry, outlines [][]byte, shares map[*pb.Entry]*Share, p Progress) {
 	w.pos, w.progress, w.records = pos, p, slices.Grow(w.records[:0], len(entries)*recordBytes)
 	behind, chain := uint16((pos-f.end)/blockBytes), f.salt
 	for i, e := range entries {
 		w.last = ID{e.GetIndex(), e.GetTerm()}
-		r := record{kind: e.GetType(), behind: behind, size: uint32(len(e.Data)), sum: sumOf(e.GetType(), e.Data),
-			id: w.last, progress: p}
+		r := record{kind: e.GetType(), behind: behind, id: w.last, progress: p}
+		content := e.Data
+		if outlines == nil {
+			r.sum = sumOf(r.kind, content)
+		} else {
+			content = outlines[i]
+			r.flags, r.sum = flagOutline, crc32c.Sum(content)
+		}
+		r.size = uint32(len(content))
 		if i == 0 {
 			r.flags |= flagFirst
 		}
@@ -46,7 +55,7 @@ func (w *write) encode(f *file, pos int64, entries []*pb.Entry, shares map[*pb.E
 		}
 		b := w.records[i*recordBytes : (i+1)*recordBytes]
 		chain = r.put(b, chain)
-		w.vectors = append(w.vectors, b, e.Data)
+		w.vectors = append(w.vectors, b, content)
 		w.slots = append(w.slots, r.slot(pos))
 		w.entries = append(w.entries, cached{e, shares[e].Hold()})
 		pos = w.slots[i].end()
@@ -89,7 +98,7 @@ func (l *Log) Append(entries []*pb.Entry, shares map[*pb.Entry]*Share, p Progres
 	if err != nil {
 		return err
 	}
-	l.inline.encode(f, f.end, entries, shares, p)
+	l.inline.encode(f, f.end, entries, nil, shares, p)
 	return l.flushInline(f)
 }
 
@@ -104,7 +113,12 @@ func (l *Log) Mark(p Progress) error {
 	if l.marked && p == l.progress && !l.files[len(l.files)-1].abandoned {
 		return nil
 	}
-	f, err := l.room(l.last, blockBytes)
+	return l.markWithRoom(p, 0)
+}
+
+// markWithRoom writes a mark into a file that has room for so many bytes after it.
+func (l *Log) markWithRoom(p Progress, room int64) error {
+	f, err := l.room(l.last, blockBytes+room)
 	if err != nil {
 		return err
 	}

@@ -99,6 +99,9 @@ func (d *Dir) Path() string { return d.path }
 // FS returns its file system.
 func (d *Dir) FS() vfs.FS { return d.fs }
 
+// UseFS replaces the file system with a wrapper of it. Call it before anything else uses the directory.
+func (d *Dir) UseFS(wrapper vfs.FS) { d.fs, d.options.FS = wrapper, wrapper }
+
 // Clock returns the clock by which data expires in the stores that Open returns.
 func (d *Dir) Clock() *clock.Clock { return d.clock }
 

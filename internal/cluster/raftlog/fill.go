@@ -1,0 +1,213 @@
+package raftlog
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"sync"
+	"syscall"
+
+	"github.com/oncelog/oncelog/internal/basics/bufpool"
+	"github.com/oncelog/oncelog/internal/cluster/pins"
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+// Filling writes the data of an outlined entry into its reserved place, so that it no longer needs the segments. One
+// rule decides when: an entry pins the bytes that it refers to for as long as its file is part of the log, and it is
+// filled before any of them changes. The rule does not ask whether the entry is committed, applied, replaced or
+// trimmed, so the log can serve every entry that it could serve without outlines.
+//
+// The goroutine that wants to change the segment does the filling, with descriptors of its own. The goroutine that
+// changes the log never waits for it. It deletes a trimmed file that is being filled, instead of using it again.
+
+// filler is the state of filling.
+type filler struct {
+	failed func(error) // set by StoreFS; may be nil
+
+	mu      sync.Mutex // held during a filling; comes before Log.mu
+	failure error      // A write or a sync has failed, so no later sync counts.
+}
+
+// StoreFS returns the file system through which everything else in the node's directory must be changed. failed is
+// called if entries cannot be filled any more because of an I/O error. It may be nil.
+func (l *Log) StoreFS(failed func(error)) vfs.FS {
+	l.filler.failed = failed
+	return l.pins
+}
+
+// eachOutline calls do for the outlined entries that need segments, with their indexes.
+func (l *Log) eachOutline(do func(index uint64, o *outline)) {
+	for _, f := range l.files {
+		for i, s := range f.slots {
+			if s.outline != nil && !s.outline.isDone() {
+				do(f.prev.Index+1+uint64(i), s.outline)
+			}
+		}
+	}
+}
+
+// restorePins pins all that the loaded entries refer to.
+func (l *Log) restorePins() {
+	l.eachOutline(func(_ uint64, o *outline) {
+		for _, e := range o.extents {
+			l.pins.Restore(o, pins.Range{Name: l.segmentName(e.path), From: e.from, To: e.to})
+		}
+	})
+}
+
+// releasePins removes the pins that are no longer needed.
+func (l *Log) releasePins() { l.pins.Release((*outline).isDone) }
+
+// Fill fills the entries after an index. Only the goroutine that changes the log may call it.
+func (l *Log) Fill(after uint64) error {
+	var due []*outline
+	l.eachOutline(func(index uint64, o *outline) {
+		if index > after {
+			due = append(due, o)
+		}
+	})
+	return l.rescue(due)
+}
+
+// rescue fills some entries. A write in flight still has its data in memory, and is left to write it.
+func (l *Log) rescue(due []*outline) error {
+	defer l.releasePins()
+	due = slices.DeleteFunc(due, func(o *outline) bool {
+		return o.need.CompareAndSwap(needsStoring, needsNothing) || o.isDone()
+	})
+	slices.SortFunc(due, func(a, b *outline) int {
+		return cmp.Or(cmp.Compare(a.file.sequence, b.file.sequence), cmp.Compare(a.pos, b.pos))
+	})
+	for due = slices.Compact(due); len(due) > 0; {
+		n := 1
+		for n < len(due) && due[n].file == due[0].file {
+			n++
+		}
+		if err := l.fillFile(due[0].file, due[:n]); err != nil {
+			return fmt.Errorf("copy entries from the segments into %s: %w", due[0].file.Name(), err)
+		}
+		due = due[n:]
+	}
+	return nil
+}
+
+// fillFile fills some entries of one file. After a shortage it can be called again.
+func (l *Log) fillFile(f *file, due []*outline) error {
+	x := &l.filler
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if due = slices.DeleteFunc(slices.Clone(due), (*outline).isDone); len(due) == 0 || x.failure != nil {
+		return x.failure
+	}
+	err := l.writePlaces(f, due)
+	switch {
+	case f.isGone.Load(): // It may have been closed or deleted meanwhile.
+		return nil
+	case err == nil, errors.Is(err, fs.ErrClosed), vfs.IsShortage(err) && !vfs.IsFailedSync(err):
+		return err
+	}
+	x.failure = fmt.Errorf("the Raft log has failed: %v", err) // It is no shortage, whatever its cause.
+	if x.failed != nil {
+		x.failed(x.failure)
+	}
+	return x.failure
+}
+
+// writePlaces makes the data of some entries durable in their places. An entry that is damaged in both of its forms
+// has nothing left to lose. It keeps its pins, because a repair of the segment may make it whole again.
+func (l *Log) writePlaces(f *file, due []*outline) (err error) {
+	out, err := l.openPlaces(f)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, out.close()) }()
+	if !l.setFilling(f, true) { // Only now is it certain that the name has led to this file.
+		return nil
+	}
+	defer l.setFilling(f, false)
+
+	var filled []*outline
+	for _, o := range due {
+		isFilled, err := l.writePlace(out, o)
+		if err != nil {
+			return err
+		}
+		if isFilled {
+			filled = append(filled, o)
+		}
+	}
+	if err := out.file.Datasync(); err != nil {
+		return err
+	}
+	for _, o := range filled {
+		o.isFilled.Store(true)
+		o.need.Store(needsNothing)
+	}
+	return nil
+}
+
+// writePlace writes the data of an entry into its place, and reports whether the place has it.
+func (l *Log) writePlace(out *placeWriter, o *outline) (bool, error) {
+	buffer := bufpool.Get(int(o.slot.size))
+	defer bufpool.Put(buffer)
+	err := l.assemble(o, buffer.B)
+	if err == nil {
+		return true, out.write(padded(buffer.B), o.slot.pos)
+	}
+	if vfs.IsShortage(err) || errors.Is(err, fs.ErrClosed) {
+		return false, err
+	}
+	return o.readPlace(buffer.B) == nil, nil // An earlier process may have filled it.
+}
+
+// placeWriter writes into a file of the log beside the log's own writer. Both use direct writes where those work,
+// because the kernel does not keep concurrent direct and buffered writes apart.
+type placeWriter struct {
+	file   vfs.File
+	direct vfs.File // nil: writes use the page cache
+}
+
+func (l *Log) openPlaces(f *file) (*placeWriter, error) {
+	fsys := vfs.Guard(l.fsys) // A guard of its own, so that no sync of the log waits for this one.
+	file, err := fsys.OpenFile(f.Name(), os.O_WRONLY, 0)
+	if err != nil {
+		return nil, err
+	}
+	return &placeWriter{file, vfs.OpenDirect(fsys, f.Name())}, nil
+}
+
+func (w *placeWriter) write(vectors [][]byte, pos int64) error {
+	if w.direct != nil {
+		stage := vfs.TakeStage()
+		defer stage.Release()
+		if err := writeDirect(w.direct, stage[:], vectors, pos); !errors.Is(err, syscall.EINVAL) {
+			return err
+		}
+	}
+	_, err := w.file.WriteVAt(vectors, pos)
+	return err
+}
+
+func (w *placeWriter) close() error {
+	if w.direct == nil {
+		return closeFile(w.file)
+	}
+	return errors.Join(closeFile(w.direct), closeFile(w.file))
+}
+
+// setFilling records whether a file is being filled, and reports whether it is still part of the log.
+func (l *Log) setFilling(f *file, isFilling bool) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f.isFilling = isFilling && !f.isGone.Load()
+	return !f.isGone.Load()
+}
+
+func (l *Log) isFilling(f *file) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return f.isFilling
+}
