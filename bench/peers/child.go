@@ -47,9 +47,9 @@ type answer struct {
 	Operations int64
 	Bytes      int64
 	Elapsed    time.Duration
-	Latency    []byte  // an encoded histogram, in ns; nil: not measured
-	Passed     int64   // bytes that the process gave to the kernel during a round; -1: unknown
-	Others     float64 // share of the processors that other programs used
+	Latency    []byte   // an encoded histogram, in ns; nil: not measured
+	Written    *float64 // share of a round's appends that had reached the kernel at its end; nil: all, or it is not known
+	Others     float64  // share of the processors that other programs used
 }
 
 // serve is the child process.
@@ -174,7 +174,7 @@ func (c *child) round(ctx context.Context, length time.Duration) (answer, error)
 	}
 	writers := make([]writer, c.work.Writers)
 	var running sync.WaitGroup
-	passedBefore, isCounted := bytesPassed()
+	passedBefore := bytesPassed()
 	start := time.Now()
 	for i := range writers {
 		w := &writers[i]
@@ -186,9 +186,9 @@ func (c *child) round(ctx context.Context, length time.Duration) (answer, error)
 	}
 	running.Wait()
 	err := c.subject.finish(ctx)
-	a := answer{Elapsed: time.Since(start), Passed: -1}
-	if passed, ok := bytesPassed(); ok && isCounted {
-		a.Passed = passed - passedBefore
+	a := answer{Elapsed: time.Since(start)}
+	if log, lags := c.subject.(lagging); lags && !c.work.Flush && err == nil {
+		a.Written, err = writtenShare(log, passedBefore)
 	}
 	for i := range writers {
 		w := &writers[i]
@@ -206,13 +206,30 @@ func (c *child) round(ctx context.Context, length time.Duration) (answer, error)
 	return a, err
 }
 
-// bytesPassed returns how many bytes the process has passed to write and similar system calls, if Linux counts them.
-func bytesPassed() (passed int64, ok bool) {
-	text, err := os.ReadFile("/proc/self/io")
-	if err == nil {
-		_, err = fmt.Sscanf(string(text), "rchar: %d\nwchar: %d", new(int64), &passed)
+// writtenShare returns the share of a round's appends that would survive a crash of the process now, or nil if that is
+// not known. It divides the bytes written so far by those written once the log has caught up, so the log's own headers
+// count in both. Catching up also keeps the backlog out of the next peer's round.
+func writtenShare(log lagging, passedBefore int64) (*float64, error) {
+	inTime := bytesPassed() - passedBefore
+	err := log.catchUp()
+	all := bytesPassed() - passedBefore
+	if err != nil || all <= 0 {
+		return nil, err
 	}
-	return passed, err == nil
+	return new(float64(inTime) / float64(all)), nil
+}
+
+// bytesPassed returns how many bytes the process has passed to write and similar system calls. It is always 0 if the
+// system does not count them.
+func bytesPassed() (passed int64) {
+	text, err := os.ReadFile("/proc/self/io")
+	if err != nil {
+		return 0
+	}
+	if _, err := fmt.Sscanf(string(text), "rchar: %d\nwchar: %d", new(int64), &passed); err != nil {
+		return 0
+	}
+	return passed
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

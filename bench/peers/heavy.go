@@ -6,7 +6,7 @@ package main
 var heavyPeers = []peer{
 	{name: "pebble", title: "Pebble's log", open: openPebble, kept: keptNothing, reopens: true,
 		about: "package wal as Pebble uses it, with recycled files of 64 MiB. Opening reads the log, as Pebble does"},
-	{name: logDataName, title: "Pebble's LogData", open: openPebbleDB, kept: keptNothing, writeOnly: true,
+	{name: "pebbledb", title: "Pebble's LogData", open: openPebbleDB, kept: keptNothing, writeOnly: true,
 		about: "DB.LogData on a database with the default options, which does not sync at the end of each 64 MiB"},
 	{name: "etcd", title: "etcd's log", open: openEtcd, kept: keptProcess, reopens: true,
 		about: "storage/wal; what several writers append is saved together, as etcd does. Opening reads the log, as it has to"},

@@ -13,6 +13,10 @@
 // the work asks for; -about lists how, and what an append without a flush survives. They store
 // the bytes as they are. oncelog makes a record batch of them, and checks and deduplicates it.
 //
+// Without a flush, Pebble's appends return before they are written, and the writing can fall far
+// behind. Its ratios therefore count the appends that had reached the kernel when the round ended,
+// which are those that survive a crash of the process. Its raw rate is shown beside that.
+//
 // The command is a module of its own, so that the library does not depend on its peers.
 package main
 

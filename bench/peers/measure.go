@@ -155,10 +155,12 @@ func measure(ctx context.Context, s *settings, w *work, dir string, r *bench.Rep
 			return err
 		}
 	}
+	var results []bench.Result
 	for _, p := range all {
-		r.Results = append(r.Results, p.finished())
+		results = append(results, p.finished(w)...)
 	}
-	r.Rows = append(r.Rows, rowsOf(w, r.Results[len(r.Results)-len(all):])...)
+	r.Results = append(r.Results, results...)
+	r.Rows = append(r.Rows, rowsOf(w, results)...)
 	return nil
 }
 

@@ -89,9 +89,15 @@ func (p *pebbleLog) next() (err error) {
 }
 
 func (p *pebbleLog) append(_ context.Context, writer int, value []byte) error {
+	return p.write(writer, value, p.flush)
+}
+
+func (p *pebbleLog) catchUp() error { return p.write(0, []byte{0}, true) }
+
+func (p *pebbleLog) write(writer int, value []byte, flush bool) error {
 	wait := &p.waits[writer]
 	var o wal.SyncOptions
-	if p.flush {
+	if flush {
 		p.queue <- struct{}{}
 		wait.done.Add(1)
 		o = wal.SyncOptions{Done: &wait.done, Err: &wait.err}

@@ -27,6 +27,8 @@ func (p *pebbleDB) append(_ context.Context, _ int, value []byte) error {
 
 func (p *pebbleDB) finish(context.Context) error { return nil }
 
+func (p *pebbleDB) catchUp() error { return p.db.LogData(nil, pebble.Sync) }
+
 // trim begins another file, and lets Pebble use the old one again.
 func (p *pebbleDB) trim(context.Context) error { return p.db.Flush() }
 

@@ -29,6 +29,13 @@ type transactor interface {
 	transact(ctx context.Context, value []byte) error
 }
 
+// lagging is a subject whose appends without a flush return before they have reached the kernel. A goroutine writes them
+// later, and can fall behind by any amount.
+type lagging interface {
+	// catchUp waits until all earlier appends are written.
+	catchUp() error
+}
+
 var errNoTransactions = errors.New("it has no transactions")
 
 // peer is something that can be measured.
@@ -53,9 +60,6 @@ func (p *peer) forgets() bool { return p.kept == keptNothing }
 
 // oursName is the name of the first of the peers.
 const oursName = "oncelog"
-
-// logDataName is the name of the peer whose unwritten bytes are reported.
-const logDataName = "pebbledb"
 
 // laterName is the name of the peer with which the first scan in a process is compared.
 const laterName = "later"

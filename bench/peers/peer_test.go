@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"os"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -120,7 +121,7 @@ func TestMeasure(t *testing.T) {
 	sides := map[string]bool{}
 	for i := range r.Results {
 		one := &r.Results[i]
-		sides[one.Side] = true
+		sides[strings.TrimSuffix(one.Side, writtenSuffix)] = true
 		if one.Rounds != 1 || len(one.Samples) != 1 || one.Samples[0] <= 0 || one.Ops[0] <= 0 {
 			t.Errorf("%s of %s: %+v", one.Name, one.Side, one)
 		}
@@ -155,21 +156,54 @@ func TestMeasure_Interrupted(t *testing.T) {
 	}
 }
 
-func TestAdd_UnwrittenShare(t *testing.T) {
-	p, burst := &process{peer: &peer{name: logDataName}}, &work{Kind: appends}
-	for _, passed := range []int64{750, -1, 1100} {
-		if err := p.add(burst, &answer{Operations: 1, Bytes: 1000, Elapsed: 1, Passed: passed}); err != nil {
-			t.Fatal(err)
-		}
+// lateLog writes only every fourth value at once, with a header that is as large as the value.
+type lateLog struct {
+	subject
+	file    *os.File
+	appends int
+	backlog []byte
+}
+
+func (l *lateLog) append(_ context.Context, _ int, value []byte) (err error) {
+	record := bytes.Repeat(value, 2)
+	l.appends++
+	if l.appends%4 == 0 {
+		_, err = l.file.Write(record)
+		return err
 	}
-	if got := p.result.Costs[unwritten]; len(got) != 2 || got[0] != 25 || got[1] != 0 {
-		t.Errorf("got %v, want 25 and 0", got)
-	}
-	before, isCounted := bytesPassed()
-	if err := os.WriteFile(t.TempDir()+"/file", make([]byte, 5000), 0o600); err != nil {
+	l.backlog = append(l.backlog, record...)
+	return nil
+}
+
+func (l *lateLog) catchUp() error {
+	_, err := l.file.Write(l.backlog)
+	return err
+}
+
+func (*lateLog) trim(context.Context) error   { return nil }
+func (*lateLog) finish(context.Context) error { return nil }
+
+func TestRound_CountsWhatWouldSurvive(t *testing.T) {
+	dir := t.TempDir()
+	file, err := os.Create(dir + "/log")
+	if err != nil {
 		t.Fatal(err)
 	}
-	if after, _ := bytesPassed(); isCounted && after < before+5000 {
-		t.Errorf("the count has gone from %d to %d", before, after)
+	defer file.Close()
+	w := work{Kind: appends, Size: 10_000, Writers: 1, Bytes: 1_000_000}
+	c := &child{work: w, dir: dir, subject: &lateLog{file: file}, value: make([]byte, w.Size)}
+	a, err := c.round(t.Context(), time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if bytesPassed() == 0 {
+		t.Skip("this system does not count the bytes that a process writes")
+	}
+	p := &process{peer: &peer{}}
+	if err := p.add(&w, &a); err != nil {
+		t.Fatal(err)
+	}
+	if got := p.finished(&w); len(got) != 2 || got[0].Ops[0] != 100 || got[1].Ops[0] != 25 {
+		t.Errorf("got %+v, want 100 appends, of which 25 are written", got)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strings"
 
@@ -41,9 +42,13 @@ func (w *work) config(p *peer) bench.Config {
 	return c
 }
 
-// unwritten is the least share of a burst that Pebble's LogData has not written when its round ends. Nothing waits
-// for these bytes, so they make it look faster.
+// unwritten is the share of a round that a lagging peer has not written when the round ends. A crash of the process
+// would lose these bytes.
 const unwritten bench.Metric = "% unwritten"
+
+// writtenSuffix ends the side of a lagging peer's second result, which counts only the appends that it has written.
+// Ratios use that result. The first one keeps the raw rate.
+const writtenSuffix = " (written)"
 
 // add adds a round to the result.
 func (p *process) add(w *work, a *answer) error {
@@ -59,8 +64,8 @@ func (p *process) add(w *work, a *answer) error {
 	r.Samples, r.Seconds = append(r.Samples, value), append(r.Seconds, seconds)
 	r.Ops, r.Bytes = append(r.Ops, a.Operations), append(r.Bytes, a.Bytes)
 	r.Others = append(r.Others, a.Others)
-	if p.peer.name == logDataName && w.Kind == appends && !w.Flush && a.Passed >= 0 {
-		share := 100 * max(1-float64(a.Passed)/float64(a.Bytes), 0)
+	if a.Written != nil {
+		share := 100 * (1 - *a.Written)
 		r.Costs = map[bench.Metric][]float64{unwritten: append(r.Costs[unwritten], share)}
 	}
 	if a.Latency == nil {
@@ -84,13 +89,34 @@ func microseconds(h *hdrhistogram.Histogram, percent float64) float64 {
 	return float64(h.ValueAtPercentile(percent)) / 1e3
 }
 
-// finished returns the result of all rounds.
-func (p *process) finished() bench.Result {
+// finished returns the result of all rounds. For a lagging peer, the result of its written appends follows.
+func (p *process) finished(w *work) []bench.Result {
 	p.result.Measured = report.Spread(p.result.Samples)
 	if h := p.latency; h != nil {
 		p.result.Latency = &bench.Latency{Count: h.TotalCount(), P50: microseconds(h, 50), P99: microseconds(h, 99), P999: microseconds(h, 99.9), Max: float64(h.Max()) / 1e3}
 	}
-	return p.result
+	if len(p.result.Costs[unwritten]) < p.result.Rounds {
+		return []bench.Result{p.result}
+	}
+	return []bench.Result{p.result, writtenResult(w, &p.result)}
+}
+
+// writtenResult returns the rounds of a result without the appends that were unwritten at their end.
+func writtenResult(w *work, raw *bench.Result) bench.Result {
+	r := bench.Result{Name: raw.Name, Side: raw.Side + writtenSuffix, Config: raw.Config, Metric: raw.Metric,
+		Rounds: raw.Rounds, Seconds: raw.Seconds, Others: raw.Others}
+	if !w.Buffered {
+		r.Config.Level = "os"
+	}
+	for i, percent := range raw.Costs[unwritten] {
+		ops := int64(math.Round(float64(raw.Ops[i]) * (1 - percent/100)))
+		ops = max(ops, 1) // A ratio needs a divisor.
+		r.Ops = append(r.Ops, ops)
+		r.Bytes = append(r.Bytes, ops*int64(w.Size))
+		r.Samples = append(r.Samples, float64(ops)/raw.Seconds[i])
+	}
+	r.Measured = report.Spread(r.Samples)
+	return r
 }
 
 // keeps reports whether a result is one of a peer that keeps as much as oncelog does: what was
@@ -153,11 +179,16 @@ func judge(row *bench.Row, results []bench.Result, holds bool) {
 }
 
 // rowOf compares a figure of oncelog with that of the best of some peers. It returns false if
-// none of them has the figure.
+// none of them has the figure. The raw figure of a peer is left out if there is one for its written appends.
 func rowOf(w *work, results []bench.Result, better float64, of func(*bench.Result) []float64, among func(*bench.Result) bool) (row bench.Row, ok bool) {
 	var best *bench.Result
 	for i := range results {
-		if r := &results[i]; among(r) && len(of(r)) > 0 && (best == nil || better*stats.Median(of(r)) > better*stats.Median(of(best))) {
+		r := &results[i]
+		isRaw := slices.ContainsFunc(results, func(o bench.Result) bool { return o.Side == r.Side+writtenSuffix && len(of(&o)) > 0 })
+		if isRaw || !among(r) || len(of(r)) == 0 {
+			continue
+		}
+		if best == nil || better*stats.Median(of(r)) > better*stats.Median(of(best)) {
 			best = r
 		}
 	}
@@ -221,6 +252,8 @@ ratio: oncelog to the best peer, or to bare where the goal says so; median of th
 bare: the system calls alone.
 *: without a flush an append is in the memory of the process only, and lost with it. The last
 column is the ratio to the best of the others, which keep it as oncelog does.
+written: only the appends that had reached the kernel when a round ended, and so would survive
+the process. The ratios use this column instead of the raw rate before it.
 How each is set up: -about
 `)
 	return err
@@ -229,26 +262,29 @@ How each is set up: -about
 // lines returns the cells of the table, with a line for each row of the report in its unit.
 func (f *figures) lines(r *bench.Report) [][]string {
 	cells := map[string]string{}
-	var columns []int // of peers
+	measured := map[string]bool{} // by side
 	for i := range r.Results {
 		one := &r.Results[i]
 		if f.metric != bench.MetricP999 && f.metric != one.Metric || len(f.of(one)) == 0 {
 			continue
 		}
-		n := slices.IndexFunc(peers, func(p peer) bool { return p.title == one.Side })
-		if !slices.Contains(columns, n) {
-			columns = append(columns, n)
-		}
-		cells[one.Name+peers[n].name] = f.text(stats.Median(f.of(one)))
+		measured[one.Side] = true
+		cells[one.Name+one.Side] = f.text(stats.Median(f.of(one)))
 	}
-	slices.Sort(columns)
-	head := []string{f.title}
-	for _, n := range columns {
-		name := peers[n].name
-		if peers[n].forgets() {
+	head, sides := []string{f.title}, []string(nil)
+	column := func(name, side string) {
+		if measured[side] {
+			head = append(head, name)
+			sides = append(sides, side)
+		}
+	}
+	for _, p := range peers {
+		name := p.name
+		if p.forgets() {
 			name += "*"
 		}
-		head = append(head, name)
+		column(name, p.title)
+		column("written", p.title+writtenSuffix)
 	}
 	lines := [][]string{append(head, "ratio", "goal", "", "without *")}
 	for i := range r.Rows {
@@ -257,8 +293,8 @@ func (f *figures) lines(r *bench.Report) [][]string {
 			continue
 		}
 		line := []string{row.What}
-		for _, n := range columns {
-			line = append(line, cmp.Or(cells[strings.TrimSuffix(row.ID, tailSuffix)+peers[n].name], "-"))
+		for _, side := range sides {
+			line = append(line, cmp.Or(cells[strings.TrimSuffix(row.ID, tailSuffix)+side], "-"))
 		}
 		reached := "missed"
 		switch {

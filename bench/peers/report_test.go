@@ -123,3 +123,20 @@ func TestReport_OpensWithHeadlines(t *testing.T) {
 		t.Errorf("%v:\n%s", err, &out)
 	}
 }
+
+// TestWriteTables_WrittenBesideRaw compares with the written appends of a peer, and still shows its raw rate.
+func TestWriteTables_WrittenBesideRaw(t *testing.T) {
+	r := &bench.Report{Results: []bench.Result{
+		{Side: "oncelog", Samples: []float64{300}}, {Side: "kfake", Samples: []float64{800}}, {Side: "kfake" + writtenSuffix, Samples: []float64{200}},
+	}}
+	for i := range r.Results {
+		r.Results[i].Name, r.Results[i].Metric = "peers/w", bench.MetricOps
+	}
+	r.Rows = rowsOf(&work{Name: "w", What: "work", Kind: appends}, r.Results)
+	var out strings.Builder
+	err := writeTables(&out, r)
+	const want = "a second oncelog kfake* written ratio goal without * work 300 800 200 1.50 1.50"
+	if got := strings.Join(strings.Fields(out.String()), " "); err != nil || !strings.Contains(got, want) {
+		t.Errorf("%v:\n%s\nwant %s", err, &out, want)
+	}
+}
