@@ -486,8 +486,8 @@ func BenchmarkSendOnce_BesideSendAndWait(b *testing.B) {
 	}
 	slices.Sort(ratios)
 	sent := float64(n * len(ratios))
-	b.ReportMetric(sent/took[true].Seconds(), "SendOnce/s")
-	b.ReportMetric(sent/took[false].Seconds(), "SendAndWait/s")
+	b.ReportMetric(sent/took[true].Seconds(), "rate-SendOnce-ops/s")
+	b.ReportMetric(sent/took[false].Seconds(), "rate-SendAndWait-ops/s")
 	b.ReportMetric(ratios[len(ratios)/2], "ratio")
 }
 

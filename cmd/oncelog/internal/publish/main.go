@@ -138,11 +138,14 @@ func estimate(benchmarks ...reference.Benchmark) (total time.Duration) {
 	return total
 }
 
-// choose returns the benchmarks to run, in the order in which they were named.
+// choose returns the benchmarks to run, with their next steps, in the order in which they were named.
 func (p *publisher) choose() (chosen []reference.Benchmark, err error) {
 	r, err := p.load()
 	if err != nil {
 		return nil, err
+	}
+	for i := range r.Benchmarks {
+		r.Revise(&r.Benchmarks[i])
 	}
 	if len(p.only) == 0 {
 		return r.Benchmarks, nil
@@ -184,6 +187,7 @@ func (p *publisher) save(b *reference.Benchmark, m *measurement) error {
 	if saved == nil {
 		return fmt.Errorf("%s no longer has the benchmark %q", p.results, b.Name)
 	}
+	r.Revise(saved)
 	saved.Version = p.version
 	saved.Hardware = fmt.Sprintf("%s, %d cores and %s", m.machine.CPU, m.machine.Cores, m.machine.FileSystem)
 	saved.FlushMillis = round(m.machine.FlushP50 / 1e3)

@@ -123,3 +123,35 @@ func TestRun_UnknownBenchmark(t *testing.T) {
 		t.Errorf("got %v, want the known names before anything runs\n%s", err, out)
 	}
 }
+
+func TestRun_RevisesWhatItMeasures(t *testing.T) {
+	const pending = `{"columns": ["Old"], "benchmarks": [
+		{"name": "a", "seconds": 1, "steps": [{"commands": ["show missing"]}], "next_steps": [{"commands": ["show brokers"]}]}], "tables": [
+		{"title": "A", "benchmark": "a", "method": "Old method", "columns": ["Old"], "sides": ["gone"], "notes": ["Old note"],
+			"rows": [{"name": "Latency", "figure": "p50", "values": [1], "headline": "lower"}],
+			"next": {"method": "New method", "columns": ["New", "Other"], "sides": ["oncelog", "baseline"], "notes": ["New note"],
+				"rows": [{"name": "New row", "figure": "written"}]}}]}`
+	p, out := newPublisher(t)
+	if err := os.WriteFile(p.results, []byte(pending), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	page := func() string {
+		out.Reset()
+		if err := p.printTables(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		return out.String()
+	}
+	if got := page(); strings.Contains(got, "New") || !strings.Contains(got, "show missing") {
+		t.Errorf("the old values have the new description:\n%s", got)
+	}
+	if err := p.run(t.Context()); err != nil {
+		t.Fatal(err, out)
+	}
+	got := page()
+	for _, want := range []string{"New method", "| Latency | 3 ms | 8 ms |\n| New row | 1.15 | – |", "New note", "show brokers"} {
+		if !strings.Contains(got, want) || strings.Contains(got, "Old") {
+			t.Errorf("got %s\nwant %s", got, want)
+		}
+	}
+}

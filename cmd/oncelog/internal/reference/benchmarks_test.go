@@ -76,6 +76,7 @@ func TestResults_NotPublishable(t *testing.T) {
 		{`"method": "x"`, `"method": ""`, "needs a method"},
 		{`"benchmark": "a"`, `"benchmark": "b"`, "one of the benchmarks"},
 		{`["o", "t"]`, `["o"]`, "a side for each column"},
+		{`"method": "x"`, `"method": "x", "next": {"columns": ["ours"]}`, "each of its next columns"},
 		{`[0.5, 0.4, 0.75]`, ``, "0 ratios"},
 		{`["Ratio"]`, `["1", "2"]`, "two columns for each ratio"},
 		{`[1, 2]`, `[1]`, "1 values for 2 columns"},

@@ -2,6 +2,7 @@ package reference
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -26,6 +27,8 @@ type Benchmark struct {
 	Name    string `json:"name"`
 	Seconds int    `json:"seconds"` // that it takes on two cores, approximately
 	Steps   []Step `json:"steps"`
+	// NextSteps replaces Steps from the next run on. Until then, the page shows the commands that have measured its values.
+	NextSteps []Step `json:"next_steps,omitempty"`
 
 	// These describe the run that has measured its tables.
 	Version     string  `json:"version"`
@@ -52,6 +55,44 @@ type Table struct {
 	Ratios []string `json:"ratios,omitempty"`
 	Rows   []Row    `json:"rows"`
 	Notes  []string `json:"notes,omitempty"`
+	// Next waits for the next run of the benchmark, so that the page never describes values with a newer method than theirs.
+	Next *Revision `json:"next,omitempty"`
+}
+
+// Revision is a change of a table. Its rows are added, and the other fields replace those of the table unless they are empty.
+type Revision struct {
+	Method  string   `json:"method,omitempty"`
+	Columns []string `json:"columns,omitempty"`
+	Sides   []string `json:"sides,omitempty"`
+	Rows    []Row    `json:"rows,omitempty"`
+	Notes   []string `json:"notes,omitempty"`
+}
+
+// Revise makes the changes that have waited for a run of a benchmark. The caller must then replace all values of its tables.
+func (r *Results) Revise(b *Benchmark) {
+	if b.NextSteps != nil {
+		b.Steps = b.NextSteps
+		b.NextSteps = nil
+	}
+	for i := range r.Tables {
+		if t := &r.Tables[i]; t.Benchmark == b.Name && t.Next != nil {
+			t.revise()
+		}
+	}
+}
+
+func (t *Table) revise() {
+	next := t.Next
+	t.Next = nil
+	t.Method = cmp.Or(next.Method, t.Method)
+	t.Rows = append(t.Rows, next.Rows...)
+	if len(next.Columns) > 0 {
+		t.Columns = next.Columns
+		t.Sides = next.Sides
+	}
+	if len(next.Notes) > 0 {
+		t.Notes = next.Notes
+	}
 }
 
 // Row is one figure, with a value for each column of its table. A null value was not measured.
@@ -98,6 +139,8 @@ func (t *Table) check(b *Benchmark) error {
 		return errors.New("needs a method")
 	case b == nil || len(t.Sides) != len(t.Columns):
 		return errors.New("needs one of the benchmarks, and a side for each column")
+	case t.Next != nil && len(t.Next.Sides) != len(t.Next.Columns):
+		return errors.New("needs a side for each of its next columns")
 	case len(t.Columns) < 2*len(t.Ratios):
 		return errors.New("needs two columns for each ratio")
 	}
