@@ -191,6 +191,7 @@ func (f *changelogFiles) compact(ctx context.Context) (one sample, err error) {
 			processor, begin := ownProcessorTime(), time.Now()
 			f.result, err = f.clean(ctx, s)
 			one.elapsed, f.processor = time.Since(begin), ownProcessorTime()-processor
+			one.processor = f.processor
 			return err
 		})
 		return err

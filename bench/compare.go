@@ -72,6 +72,7 @@ func (r *Report) readLine(n int, line []byte) error {
 		}
 		r.Started, r.Profile, r.Engine, r.Machine, r.Interrupted = run.Started, run.Profile, run.Engine, run.Machine, run.Interrupted
 		r.Broker = run.Broker
+		r.method = run.Method
 	case "result":
 		var one Result
 		if err := json.Unmarshal(line, &one); err != nil {
@@ -227,6 +228,9 @@ func notes(a, b *Report) (notes []string) {
 		notes = append(notes, fmt.Sprintf("a flush took %.0f µs in A and %.0f µs in B, which alone can explain a change with fsync durability", x, y))
 	}
 	for i, r := range []*Report{a, b} {
+		if r.method < max(a.method, b.method) {
+			notes = append(notes, fmt.Sprintf("%c was measured with the method of an earlier release, which alone can explain a change of writes", 'A'+i))
+		}
 		if r.Interrupted {
 			notes = append(notes, fmt.Sprintf("%c was interrupted: fewer rounds", 'A'+i))
 		}

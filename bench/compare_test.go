@@ -257,3 +257,25 @@ BenchmarkAppend/level=fsync/side=raw-flush-2	1000	500000 ns/op	4 MB/s	2000 p50-n
 		t.Errorf("got\n%s\nwant\n%s", text.String(), want)
 	}
 }
+
+func TestCompare_NamesAnEarlierMethod(t *testing.T) {
+	const result = `{"kind":"result","name":"append","side":"engine","metric":"MB/s","samples":[100]}`
+	old, err := ReadReport(strings.NewReader(`{"kind":"run","format":1}` + "\n" + result))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var saved strings.Builder
+	if err := (&Report{Results: old.Results, method: methodVersion}).WriteJSON(&saved); err != nil {
+		t.Fatal(err)
+	}
+	recent, err := ReadReport(strings.NewReader(saved.String()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if c, err := Compare(old, recent); err != nil || len(c.Notes) != 1 || !strings.HasPrefix(c.Notes[0], "A was measured with the method of an earlier") {
+		t.Errorf("got %+v, %v", c, err)
+	}
+	if c, err := Compare(recent, recent); err != nil || len(c.Notes) > 0 {
+		t.Errorf("with the same method: %+v, %v", c, err)
+	}
+}

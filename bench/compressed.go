@@ -29,6 +29,7 @@ func newCompressedBatch(c *Config) (*compressedBatch, error) {
 // Positions in the header of Kafka's record batch.
 const (
 	posCRC           = 17
+	posBaseTimestamp = 27
 	posProducerID    = 43
 	posProducerEpoch = 51
 	posBaseSequence  = 53
@@ -39,9 +40,14 @@ func (c *compressedBatch) appendCopy(dst []byte, producer batch.Producer, sequen
 	start := len(dst)
 	dst = append(dst, c.batch...)
 	b := batch.Batch(dst[start:])
+	setProducer(b, producer, sequence)
+	binary.BigEndian.PutUint32(b[posCRC:], batch.CRC(b))
+	return dst
+}
+
+// setProducer changes the header of a batch, and leaves its checksum as it is.
+func setProducer(b batch.Batch, producer batch.Producer, sequence int32) {
 	binary.BigEndian.PutUint64(b[posProducerID:], uint64(producer.ID))
 	binary.BigEndian.PutUint16(b[posProducerEpoch:], uint16(producer.Epoch))
 	binary.BigEndian.PutUint32(b[posBaseSequence:], uint32(sequence))
-	binary.BigEndian.PutUint32(b[posCRC:], batch.CRC(b))
-	return dst
 }

@@ -148,6 +148,10 @@ type Config struct {
 	pace  pace
 	meter *timeline.Meter // set during the rounds of the side that has a timeline
 	isRun bool            // Run measures operations, so a long run has a timeline
+	// omitsBuilding stops the clock while batches are built. It is only for one writer that is compared with its
+	// references: a cost that all of them pay would bring their ratios closer to 1.
+	omitsBuilding bool
+	prepare       func(bytes int64) error // prepares the machine for a round; nil: nothing is prepared
 }
 
 // ErrInvalidConfig: the configuration is not valid. The text says what to change.

@@ -16,10 +16,20 @@
 // time, not from the start of the call, so that a stall shows in all appends that it
 // delays.
 //
+// The time of a round includes the building of its batches, for any number of writers. Only the suite's
+// bursts and sustained appends, and the group "memory" of Limits, leave it out, both for the engine and for
+// its references. They have one writer.
+//
+// Sides that write begin each round with warm memory, except in bursts and in rounds of at most 50 ms:
+// PrepareRound runs first, for the engine and for its references alike.
+//
 // References are minimal code in this package, without the engine. The one named "floor"
 // copies and checksums batches into memory that is already mapped. The one named "prototype"
 // fills a ring buffer in a mapped file, which a goroutine writes to files in pieces of 256 KiB.
-// The others perform a write with a flush, a group commit, and a read.
+// The others perform a write with a flush, a group commit, and a read. Those that write to a
+// single file overwrite it, which a log cannot do. Sustained appends, flushes of at least 16 KiB and
+// the pipeline therefore have a second reference, whose name ends in "kept". It writes to the
+// end of a new, preallocated file. The goals apply to the first reference.
 //
 // # Files
 //
@@ -33,22 +43,24 @@
 //
 // # The pipeline
 //
-// "oncelog bench pipeline" copies a topic in two ways, in alternating rounds: with a loop of Poll, Send and commit, and
-// with Store.RunPipeline. The report ends with the multiple, which is the median of the rounds' ratios.
+// "oncelog bench pipeline" copies a topic in two ways, in alternating rounds: with Store.RunPipeline, and with a loop
+// of Poll, Send and commit. The report ends with the multiple, which is the median of the rounds' ratios.
 //
-// Each way has its own reference program. That of RunPipeline repeats each round without a store, with the same workers
-// and the same average size of a transaction. It writes in the background, and waits only when four commits are not
-// flushed yet.
+// Each way has two reference programs, of which one overwrites a file and one keeps its bytes. Those of RunPipeline
+// repeat each round without a store, with the same workers and the same average size of a transaction. They write in the
+// background, and wait only when four commits are not flushed yet.
 //
 // RunPipeline chooses the size of its transactions, so --batch sets only the batches of its input. --writers sets its
 // workers. Its time includes the start and the end of each call, so keep --bytes at 128 MiB or more. It reads an input
-// of up to 128 MiB, whereas the loop reads the same 32 MiB again and again. Latencies, the figures of each second and
-// the table of a series are those of the loop only.
+// of up to 128 MiB, whereas the loop reads the same 32 MiB again and again. Latencies and the figures of each second
+// are those of the loop only.
 //
 //	Row in -o json                        Row in the suite             Compares
-//	pipeline/raw-pipeline                 loop/os, loop/fsync          The loop with its reference
 //	pipeline/run/raw-overlapped-pipeline  loop/run/os, loop/run/fsync  RunPipeline with its reference
+//	pipeline/raw-pipeline                 loop/os, loop/fsync          The loop with its reference
 //	pipeline/run/multiple                                              RunPipeline with the loop
+//
+// The rows for the references that keep their bytes have the same ids with "-kept", and in the suite with "/kept".
 //
 // In a clone, this command gives both ways the same input. It also measures keys, a slow disk, three nodes, and the
 // latency of a chain:

@@ -16,16 +16,29 @@ import (
 // rawFileBytes is the size of the files that raw flushes write to.
 const rawFileBytes = 64 << 20
 
-// cyclicFile is a file that is written from start to end repeatedly.
-type cyclicFile struct {
+// rawFile is the file of a reference. It is written from start to end repeatedly, unless it keeps its bytes.
+type rawFile struct {
 	name  string
 	state FileState // Written, or Fresh: preallocated, and created again for each round
 	size  int64     // 0: rawFileBytes
+	keeps bool      // it grows instead of starting over
 	file  *os.File
 	pos   int64
 }
 
-func (c *cyclicFile) open(context.Context) (err error) {
+// keptSuffix ends the name of a reference that keeps its bytes.
+const keptSuffix = " kept"
+
+// keptFile returns a file that keeps all bytes of a round, as a log must. Each byte then needs a new page and a new block,
+// which costs more than overwriting. The file is preallocated before the round.
+func (c *Config) keptFile(name string) rawFile {
+	return rawFile{name: name, state: Fresh, size: c.keptBytes(), keeps: true}
+}
+
+// keptBytes returns the approximate size of a full round in a log, which adds headers to the bytes that are counted.
+func (c *Config) keptBytes() int64 { return c.Bytes + c.Bytes/4 }
+
+func (c *rawFile) open(context.Context) (err error) {
 	c.size = cmp.Or(c.size, rawFileBytes)
 	if c.state == Fresh {
 		c.file, err = makeFile(c.name, c.size)
@@ -36,7 +49,7 @@ func (c *cyclicFile) open(context.Context) (err error) {
 	return err
 }
 
-func (c *cyclicFile) reset(ctx context.Context) (bool, error) {
+func (c *rawFile) reset(ctx context.Context) (bool, error) {
 	if c.state != Fresh {
 		return false, nil
 	}
@@ -46,9 +59,9 @@ func (c *cyclicFile) reset(ctx context.Context) (bool, error) {
 	return false, c.open(ctx)
 }
 
-// write writes b after the last write, or at the start if the file is full.
-func (c *cyclicFile) write(b []byte) error {
-	if c.pos+int64(len(b)) > c.size {
+// write writes b after the last write, or at the start if the file is full and need not keep its bytes.
+func (c *rawFile) write(b []byte) error {
+	if !c.keeps && c.pos+int64(len(b)) > c.size {
 		c.pos = 0
 	}
 	_, err := c.file.WriteAt(b, c.pos)
@@ -56,10 +69,10 @@ func (c *cyclicFile) write(b []byte) error {
 	return err
 }
 
-func (c *cyclicFile) flush(context.Context) error { return datasync(c.file) }
-func (c *cyclicFile) drain(context.Context) error { return datasync(c.file) }
+func (c *rawFile) flush(context.Context) error { return datasync(c.file) }
+func (c *rawFile) drain(context.Context) error { return datasync(c.file) }
 
-func (c *cyclicFile) close() error {
+func (c *rawFile) close() error {
 	if c.file == nil {
 		return nil
 	}
@@ -70,7 +83,7 @@ func (c *cyclicFile) close() error {
 
 // rawWrite does one write per append and no flush.
 type rawWrite struct {
-	cyclicFile
+	rawFile
 	mu sync.Mutex
 }
 
@@ -82,7 +95,7 @@ func (r *rawWrite) append(_ context.Context, _ writer, b batch.Batch) error {
 
 // rawFlush does one write and one flush per append.
 type rawFlush struct {
-	cyclicFile
+	rawFile
 	mu sync.Mutex
 }
 
@@ -99,7 +112,7 @@ func (r *rawFlush) append(_ context.Context, _ writer, b batch.Batch) error {
 // a buffer and wait. One goroutine writes the buffer, flushes the file, and wakes the
 // writers whose bytes were in it.
 type groupCommit struct {
-	cyclicFile
+	rawFile
 	mu      sync.Mutex
 	pending []byte
 	spare   []byte
@@ -111,7 +124,7 @@ type groupCommit struct {
 }
 
 func (g *groupCommit) open(ctx context.Context) error {
-	if err := g.cyclicFile.open(ctx); err != nil {
+	if err := g.rawFile.open(ctx); err != nil {
 		return err
 	}
 	g.wake, g.end = make(chan struct{}, 1), make(chan struct{})
@@ -178,5 +191,5 @@ func (g *groupCommit) close() error {
 		g.running.Wait()
 		g.end = nil
 	}
-	return g.cyclicFile.close()
+	return g.rawFile.close()
 }

@@ -36,6 +36,17 @@ type goal struct {
 	advise func(measured, reference []float64) string
 }
 
+// withKept returns a goal, and a row without a goal that compares the same figure with a reference that keeps its bytes.
+// The goal stays with its own reference, so that it does not become easier.
+func withKept(g goal, reference string) []goal {
+	kept := g
+	kept.id += "/kept"
+	kept.what += ", kept"
+	kept.reference = reference + keptSuffix
+	kept.bound = bound{none: true}
+	return []goal{g, kept}
+}
+
 func (g *goal) text() string {
 	sign := "≥"
 	if g.bound.most {

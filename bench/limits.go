@@ -51,6 +51,7 @@ func limited(c *Config, level string, timed bool) Config {
 func memoryLimits(c *Config, dir string) (Config, []namedSide, []goal) {
 	g := limited(c, "os", false)
 	g.Writers = 1
+	g.omitsBuilding = true
 	in := func(name string) string { return filepath.Join(dir, name) }
 	side := func(name string, s sink) namedSide {
 		return namedSide{name: name, params: "limits/memory/size=" + SizeText(int64(g.RecordBytes)), metric: MetricMBps, side: newLoad(&g, name, s)}
@@ -59,7 +60,7 @@ func memoryLimits(c *Config, dir string) (Config, []namedSide, []goal) {
 		side("floor", newFloor(in("floor"), false)),
 		side("prototype", newRing(in("ring"), g.SegmentBytes)),
 		side("engine", newEngine(&g, in("engine"))),
-		side("pwrite", &rawWrite{cyclicFile: cyclicFile{name: in("pwrite"), state: Written}}),
+		side("pwrite", &rawWrite{rawFile: rawFile{name: in("pwrite"), state: Written}}),
 		side("mapped segment", &mapSegment{dir: in("mapped"), segmentBytes: g.SegmentBytes}),
 	}
 	if canPopulate {
@@ -76,8 +77,8 @@ func flushLimits(c *Config, dir string) (Config, []namedSide, []goal) {
 		return namedSide{name: name, params: "limits/flush/size=" + SizeText(int64(g.RecordBytes)), metric: MetricP50, side: newLoad(&g, name, s)}
 	}
 	sides := []namedSide{
-		side("raw flush", &rawFlush{cyclicFile: cyclicFile{name: in("written"), state: Written}}),
-		side("raw flush unwritten file", &rawFlush{cyclicFile: cyclicFile{name: in("unwritten"), state: Fresh}}),
+		side("raw flush", &rawFlush{rawFile: rawFile{name: in("written"), state: Written}}),
+		side("raw flush unwritten file", &rawFlush{rawFile: rawFile{name: in("unwritten"), state: Fresh}}),
 		side("engine", newEngine(&g, in("engine"))),
 		side("mapped and msync", &mapSegment{dir: in("msync"), segmentBytes: g.SegmentBytes, sync: mapSyncRange}),
 		side("mapped and fdatasync", &mapSegment{dir: in("fdatasync"), segmentBytes: g.SegmentBytes, sync: mapSyncFile}),
@@ -95,7 +96,7 @@ func sharedLimits(c *Config, dir string) (Config, []namedSide, []goal) {
 		return namedSide{name: name, params: g.name(), metric: MetricOps, side: newLoad(&g, name, s)}
 	}
 	sides := []namedSide{
-		side("raw group commit", &groupCommit{cyclicFile: cyclicFile{name: in("shared"), state: Written}}),
+		side("raw group commit", &groupCommit{rawFile: rawFile{name: in("shared"), state: Written}}),
 		side("engine", newEngine(&g, in("engine"))),
 	}
 	return g, sides, compareAll("limits/shared", MetricOps, sides)

@@ -48,12 +48,14 @@ type load struct {
 	sink    sink
 	sources [][]*source // by writer, then by the writer's partitions
 	parts   [][]int     // partitions of each writer
+	last    sample      // of the last round or warm-up
 }
 
 // newLoad returns the side with its sources. Several writers share a partition, or each
 // writer appends to several partitions in turn.
 func newLoad(c *Config, stage string, s sink) *load {
 	l := &load{config: c, stage: stage, sink: s}
+	_, isEngine := s.(*engine)
 	for w := range c.Writers {
 		var parts []int
 		for p := w % c.Partitions; p < c.Partitions; p += c.Writers {
@@ -62,6 +64,7 @@ func newLoad(c *Config, stage string, s sink) *load {
 		sources := make([]*source, len(parts))
 		for i, p := range parts {
 			sources[i] = newSource(c, int64(1+w*c.Partitions+p)<<32)
+			sources[i].drafts = isEngine && c.Call == CallDraft
 		}
 		l.parts, l.sources = append(l.parts, parts), append(l.sources, sources)
 	}
@@ -111,6 +114,9 @@ func (l *load) round(ctx context.Context) (sample, error) {
 			}
 		}
 	}
+	if err := l.config.prepareAfter(l.last); err != nil {
+		return sample{}, err
+	}
 	s, err := l.run(ctx, l.config.Length)
 	return s, errors.Join(err, l.sink.drain(ctx))
 }
@@ -125,7 +131,7 @@ func (l *load) run(ctx context.Context, length time.Duration) (sample, error) {
 	stop := l.flushBeside(ctx, cancel)
 	workers := newWorkers(l.config, l.config.Timed)
 	var running sync.WaitGroup
-	start := time.Now()
+	processor, start := ownProcessorTime(), time.Now()
 	for i := range workers {
 		w := &workers[i]
 		w.load, w.deadline = l, start.Add(length)
@@ -139,9 +145,14 @@ func (l *load) run(ctx context.Context, length time.Duration) (sample, error) {
 		})
 	}
 	l.config.meter.During(running.Wait)
+	processor = ownProcessorTime() - processor
 	err := context.Cause(ctx)
 	stop()
-	return sumUp(workers), err
+	l.last = sumUp(workers)
+	if l.config.Rate == 0 { // An open loop spins until each append is due, which would hide the cost of the append.
+		l.last.processor = processor
+	}
+	return l.last, err
 }
 
 // flushBeside flushes the sink at the interval Config.FlushEvery in a goroutine. stop
@@ -171,11 +182,14 @@ func (l *load) flushBeside(ctx context.Context, cancel context.CancelCauseFunc) 
 }
 
 // sumUp returns the sum of the workers. Its time is from the start of the first to the end of
-// the last, less the time that even the busiest one spent on other work, such as building
-// batches. Their rates cannot be added: more workers than processors may run one after another.
+// the last, less the pauses that all of them have made. Their rates cannot be added: more workers
+// than processors may run one after another.
+//
+// The time includes the building of batches. It could be subtracted for one worker, but not for many, because
+// some build while others append. One writer would then seem faster than many.
 func sumUp(workers []worker) sample {
 	var s sample
-	first, last, other := workers[0].began, workers[0].ended, time.Duration(math.MaxInt64)
+	first, last, paused := workers[0].began, workers[0].ended, time.Duration(math.MaxInt64)
 	for i := range workers {
 		w := &workers[i]
 		s.ops, s.bytes = s.ops+w.ops, s.bytes+w.bytes
@@ -186,7 +200,7 @@ func sumUp(workers []worker) sample {
 		if w.ended.After(last) {
 			last = w.ended
 		}
-		other = min(other, w.ended.Sub(w.began)-w.active)
+		paused = min(paused, w.paused)
 		if w.latency == nil {
 			continue
 		}
@@ -196,7 +210,7 @@ func sumUp(workers []worker) sample {
 			s.latency.Merge(w.latency)
 		}
 	}
-	s.elapsed = last.Sub(first) - other
+	s.elapsed = last.Sub(first) - paused
 	return s
 }
 
@@ -216,7 +230,7 @@ type worker struct {
 	ops, bytes   int64
 	compressed   int64 // what bytes are after compression; 0: there is no compression
 	began, ended time.Time
-	active       time.Duration // the part of that time that is measured
+	paused       time.Duration // the part of that time that is not measured
 }
 
 // newWorkers returns the workers of a round. Call it before the clock starts: the histograms of a
@@ -262,11 +276,11 @@ func (w *worker) turn(n int) (*source, writer) {
 func (w *worker) took(from *source, b batch.Batch) {
 	w.ops++
 	if from.compressed == nil {
-		w.bytes += int64(len(b))
+		w.bytes += from.sizeOf(b)
 		return
 	}
 	w.bytes += from.compressed.plainBytes
-	w.compressed += int64(len(b))
+	w.compressed += from.sizeOf(b)
 }
 
 // count gives the meter the operations since the last call, and a latency unless that is 0.
@@ -290,7 +304,7 @@ func (w *worker) sendCounted(ctx context.Context, from *source, to writer) error
 	return err
 }
 
-// closedLoop appends in chunks and measures the time of each chunk.
+// closedLoop appends in chunks. It pauses for the flush after each burst.
 func (w *worker) closedLoop(ctx context.Context) error {
 	size := int64(chunkBytes)
 	if w.load.config.Burst > 0 {
@@ -298,20 +312,24 @@ func (w *worker) closedLoop(ctx context.Context) error {
 	}
 	for n := 0; ctx.Err() == nil && (n == 0 || w.bytes < w.bytesMax && time.Now().Before(w.deadline)); n++ {
 		source, to := w.turn(n)
+		building := time.Now()
 		if err := source.fill(min(size, w.bytesMax)); err != nil {
 			return err
 		}
-		start := time.Now()
+		if w.load.config.omitsBuilding {
+			w.paused += time.Since(building)
+		}
 		for source.left() > 0 {
 			if err := w.sendCounted(ctx, source, to); err != nil {
 				return err
 			}
 		}
-		w.active += time.Since(start)
 		if w.load.config.Burst > 0 {
+			draining := time.Now()
 			if err := w.load.sink.drain(ctx); err != nil {
 				return err
 			}
+			w.paused += time.Since(draining)
 		}
 	}
 	return nil
@@ -334,7 +352,6 @@ func (w *worker) timedLoop(ctx context.Context) error {
 		latency := time.Since(start)
 		record(w.latency, latency)
 		w.count(latency)
-		w.active += latency
 	}
 	return nil
 }
@@ -364,8 +381,8 @@ func (w *worker) openLoop(ctx context.Context, start time.Time) error {
 		}
 	}
 	scheduled := min(due.Sub(start), w.deadline.Sub(start)) // The limit of bytes ends the schedule early.
-	w.active = max(time.Since(start), scheduled)
-	w.began, w.ended = start, start.Add(w.active) // the time after its last append counts
+	w.began = start
+	w.ended = start.Add(max(time.Since(start), scheduled)) // the time after its last append counts
 	return nil
 }
 

@@ -155,7 +155,7 @@ func (m *Machine) measureFlush(ctx context.Context, w *Workspace) error {
 	if err != nil {
 		return err
 	}
-	f := rawFlush{cyclicFile: cyclicFile{name: filepath.Join(dir, "flush"), state: Written}}
+	f := rawFlush{rawFile: rawFile{name: filepath.Join(dir, "flush"), state: Written}}
 	if err := f.open(ctx); err != nil {
 		return err
 	}

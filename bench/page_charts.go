@@ -26,7 +26,12 @@ var sideTexts = map[string]string{
 	rawRunSide:         "bare overlapped pipeline",
 }
 
-func sideText(side string) string { return cmp.Or(sideTexts[side], side) }
+func sideText(side string) string {
+	if name, keeps := strings.CutSuffix(side, keptSuffix); keeps {
+		return sideText(name) + " that keeps its bytes"
+	}
+	return cmp.Or(sideTexts[side], side)
+}
 
 // levelMemory is the level of other logs that lose an append with the process, until it is
 // flushed.

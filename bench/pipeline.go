@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/oncelog/oncelog"
@@ -22,33 +23,32 @@ const (
 // pipelineTrials returns the trials of the group "pipeline".
 func pipelineTrials(s *scale) (trials []trial) {
 	for _, level := range []string{"os", "fsync"} {
+		run := goal{id: pipelineGroup + "/run/" + level, what: "RunPipeline, 100 B records, " + level + " durability",
+			metric: MetricRecords, engine: runSide, reference: rawRunSide, bound: atLeast(0.6)}
+		loop := goal{id: pipelineGroup + "/" + level, what: "transactions of 500 × 100 B, " + level + " durability",
+			metric: MetricRecords, reference: rawPipelineSide, bound: atLeast(0.6)}
 		trials = append(trials, trial{
 			config: Config{Workload: Pipeline, Level: level, Bytes: s.sustained},
-			goals: []goal{
-				{id: pipelineGroup + "/" + level, what: "transactions of 500 × 100 B, " + level + " durability",
-					metric: MetricRecords, reference: rawPipelineSide, bound: atLeast(0.6)},
-				{id: pipelineGroup + "/run/" + level, what: "RunPipeline, 100 B records, " + level + " durability",
-					metric: MetricRecords, engine: runSide, reference: rawRunSide, bound: atLeast(0.6)},
-			},
+			goals:  slices.Concat(withKept(run, rawRunSide), withKept(loop, rawPipelineSide)),
 		})
 	}
 	return trials
 }
 
 // pipeline measures the loop by hand and RunPipeline in alternating rounds. Without goals, the rows compare each with
-// its limit, and RunPipeline with the loop.
+// its limits, and RunPipeline with the loop. The results begin with the loop, which is the side that has a timeline.
 func (r *Report) pipeline(ctx context.Context, c *Config, dir string, goals []goal) error {
 	loop, run := c.loopSides(dir), c.runSides(dir)
 	if goals == nil {
-		goals = ratiosOf(string(Pipeline), MetricRecords, loop[0].name, loop[1:]...)
-		goals = append(goals, ratiosOf(runWork, MetricRecords, runSide, run[1:]...)...)
+		goals = ratiosOf(runWork, MetricRecords, runSide, run[1:]...)
+		goals = append(goals, ratiosOf(string(Pipeline), MetricRecords, loop[0].name, loop[1:]...)...)
 		goals = append(goals, goal{id: runWork + "/multiple", what: "RunPipeline, compared with the loop by hand",
 			metric: MetricRecords, engine: runSide, reference: loop[0].name, baseline: "the loop by hand", bound: bound{none: true}})
 	}
 	return r.runRounds(ctx, c, goals, append(loop, run...)...)
 }
 
-// runSides returns RunPipeline in a store of its own, and then its limit, which repeats each of its rounds.
+// runSides returns RunPipeline in a store of its own, and then its limits, which repeat each of its rounds.
 func (c *Config) runSides(dir string) []namedSide {
 	params := runWork + strings.TrimPrefix(c.name(), string(Pipeline))
 	run := &pipelineRun{engine: newEngine(c, filepath.Join(dir, "run"))}
@@ -56,11 +56,15 @@ func (c *Config) runSides(dir string) []namedSide {
 	if !c.Limits {
 		return sides
 	}
-	limit := newRawRun(c, filepath.Join(dir, "raw-run"), &run.last)
-	return append(sides, namedSide{name: rawRunSide, params: params, metric: MetricRecords, side: limit})
+	limit := func(name string, file *rawWrite) namedSide {
+		return namedSide{name: name, params: params, metric: MetricRecords, side: &rawRun{config: c, stage: name, model: &run.last, sink: file}}
+	}
+	overwritten := rawFile{name: filepath.Join(dir, "raw-run"), state: Written, size: min(c.runInputBytes(), rawFileBytes)}
+	kept := c.keptFile(filepath.Join(dir, "kept-run"))
+	return append(sides, limit(rawRunSide, &rawWrite{rawFile: overwritten}), limit(rawRunSide+keptSuffix, &rawWrite{rawFile: kept}))
 }
 
-// loopSides returns the loop of the engine, and a reference that does the same without a store. An operation is
+// loopSides returns the loop of the engine, and references that do the same without a store. An operation is
 // a transaction, and its bytes are those of the values.
 func (c *Config) loopSides(dir string) []namedSide {
 	side := func(name, stage string, j job) namedSide {
@@ -74,8 +78,13 @@ func (c *Config) loopSides(dir string) []namedSide {
 	if !c.Limits {
 		return sides
 	}
-	_, file := c.rawSink(filepath.Join(dir, "raw"))
-	return append(sides, side(rawPipelineSide, rawPipelineSide, &rawPipeline{rawJob: rawJob{sink: file}, config: c}))
+	limit := func(name string, file rawFile) namedSide {
+		_, to := c.rawSink(file)
+		return side(name, name, &rawPipeline{rawJob: rawJob{sink: to}, config: c})
+	}
+	return append(sides,
+		limit(rawPipelineSide, rawFile{name: filepath.Join(dir, "raw"), state: c.Files}),
+		limit(rawPipelineSide+keptSuffix, c.keptFile(filepath.Join(dir, "kept"))))
 }
 
 // inputBatches returns the number of batches in the input of the loop.

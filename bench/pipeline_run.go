@@ -44,6 +44,7 @@ type runTotals struct {
 	calls        int64 // Each handles the whole input.
 	transactions int64
 	elapsed      time.Duration
+	processor    time.Duration
 }
 
 func (d runTotals) records(c *Config) int64 {
@@ -53,7 +54,8 @@ func (d runTotals) records(c *Config) int64 {
 // sample returns the figures of the round. It has no latency, because RunPipeline does not report its commits.
 func (d runTotals) sample(c *Config) sample {
 	records := d.records(c)
-	return sample{ops: d.transactions, bytes: records * int64(c.RecordBytes), elapsed: d.elapsed, value: perSecond(records, d.elapsed)}
+	return sample{ops: d.transactions, bytes: records * int64(c.RecordBytes), elapsed: d.elapsed, processor: d.processor,
+		value: perSecond(records, d.elapsed)}
 }
 
 // pipelineRun is the side that copies a topic with Store.RunPipeline. A round consists of whole calls with StopAtEnd,
@@ -97,8 +99,12 @@ func (p *pipelineRun) round(ctx context.Context) (sample, error) {
 	if _, err := p.engine.reset(ctx); err != nil {
 		return sample{}, err
 	}
-	err := p.run(ctx, p.engine.config.Length)
-	return p.last.sample(p.engine.config), err
+	c := p.engine.config
+	if err := c.prepareAfter(p.last.sample(c)); err != nil {
+		return sample{}, err
+	}
+	err := p.run(ctx, c.Length)
+	return p.last.sample(c), err
 }
 
 // run calls RunPipeline until length has passed, or another call would exceed the bytes of a round. It makes at least one call.
@@ -108,11 +114,12 @@ func (p *pipelineRun) run(ctx context.Context, length time.Duration) error {
 	before := store.Transactions().Metrics().Committed
 	p.last = runTotals{}
 	for p.last.calls < callsMax && p.last.elapsed < length {
-		start := time.Now()
+		processor, start := ownProcessorTime(), time.Now()
 		if err := p.call(ctx); err != nil {
 			return err
 		}
 		p.last.elapsed += time.Since(start)
+		p.last.processor += ownProcessorTime() - processor
 		p.last.calls++
 		if err := p.rewind(ctx); err != nil {
 			return err

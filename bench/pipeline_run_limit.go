@@ -28,10 +28,11 @@ const (
 // Three stages overlap, as in a store. The workers check and decode the input, and encode the output in pieces. One
 // goroutine writes the pieces. With fsync durability, another one flushes for all commits that are written by then.
 //
-// To be an upper limit, it omits what a store could avoid. It decodes its input in place, overwrites a file whose pages
-// and blocks exist, writes each byte once, and has no markers and no offsets.
+// To be an upper limit, it omits what a store could avoid. It decodes its input in place, writes each byte once, and
+// has no markers and no offsets. Its sink either overwrites a file whose pages and blocks exist, or keeps the bytes.
 type rawRun struct {
 	config *Config
+	stage  string     // for profiles
 	model  *runTotals // of the round to repeat
 	sink   sink       // Its append must not flush.
 	input  []batch.Batch
@@ -42,11 +43,6 @@ type rawRun struct {
 type rawPiece struct {
 	batches []byte
 	flushed chan<- struct{} // gets a value once the piece is durable; nil: no commit waits for that
-}
-
-func newRawRun(c *Config, file string, model *runTotals) *rawRun {
-	size := min(c.runInputBytes(), rawFileBytes)
-	return &rawRun{config: c, model: model, sink: &rawWrite{cyclicFile: cyclicFile{name: file, state: Written, size: size}}}
 }
 
 func (r *rawRun) prepare(ctx context.Context) (err error) {
@@ -61,24 +57,36 @@ func (r *rawRun) prepare(ctx context.Context) (err error) {
 	if err := r.sink.open(ctx); err != nil {
 		return err
 	}
-	_, err = r.round(ctx) // repeats the warm-up
+	_, err = r.run(ctx) // repeats the warm-up
 	return err
 }
 
 func (r *rawRun) round(ctx context.Context) (sample, error) {
+	if _, err := r.sink.reset(ctx); err != nil {
+		return sample{}, err
+	}
+	if err := r.config.prepareAfter(r.model.sample(r.config)); err != nil {
+		return sample{}, err
+	}
+	return r.run(ctx)
+}
+
+// run repeats the calls of the model.
+func (r *rawRun) run(ctx context.Context) (sample, error) {
 	c := r.config
 	transactions := max(r.model.transactions, 1)
 	size := (r.model.records(c) + transactions - 1) / transactions
 	each := (c.runRecords() + size - 1) / size
 	done := runTotals{calls: r.model.calls, transactions: r.model.calls * int64(c.runWorkers()) * each}
 	var err error
-	start := time.Now()
-	pprof.Do(ctx, pprof.Labels("stage", rawRunSide), func(ctx context.Context) {
+	processor, start := ownProcessorTime(), time.Now()
+	pprof.Do(ctx, pprof.Labels("stage", r.stage), func(ctx context.Context) {
 		for n := int64(0); n < done.calls && err == nil; n++ {
 			err = cmp.Or(r.call(ctx, size), ctx.Err())
 		}
 	})
 	done.elapsed = time.Since(start)
+	done.processor = ownProcessorTime() - processor
 	return done.sample(c), errors.Join(err, r.sink.drain(ctx))
 }
 

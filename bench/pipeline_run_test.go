@@ -75,8 +75,6 @@ func (d *slowDisk) flush(context.Context) error {
 	return d.flushErr
 }
 
-func (*slowDisk) drain(context.Context) error { return nil }
-
 func TestRawRun_RepeatsTheTransactionsOfItsModel(t *testing.T) {
 	for level, early := range map[string]int64{"os": 20, "fsync": (runFlightsMax + 1) * 3} {
 		synctest.Test(t, func(t *testing.T) {

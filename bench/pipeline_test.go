@@ -58,7 +58,8 @@ type lastBatch struct {
 	batch batch.Batch
 }
 
-func (*lastBatch) open(context.Context) error { return nil }
+func (*lastBatch) open(context.Context) error  { return nil }
+func (*lastBatch) drain(context.Context) error { return nil }
 
 func (l *lastBatch) append(_ context.Context, _ writer, b batch.Batch) error {
 	l.batch = bytes.Clone(b)

@@ -38,7 +38,7 @@ func burstTrials(s *scale) []trial {
 		}
 		trials = append(trials, trial{
 			config: Config{Workload: Append, RecordBytes: size, RecordsPerBatch: records, Level: "os",
-				Burst: burstBytes, Bytes: s.burst, Length: 4 * s.length},
+				Burst: burstBytes, Bytes: s.burst, Length: 4 * s.length, omitsBuilding: true},
 			goals: []goal{{id: id, what: what, metric: MetricMBps, reference: reference, bound: atLeast(least)}},
 		})
 	}
@@ -65,8 +65,10 @@ func sustainedTrials(s *scale) []trial {
 		}
 		timed := c
 		timed.Timed = true
+		c.omitsBuilding = true
+		throughput := goal{id: id, what: "throughput, " + what, metric: MetricMBps, reference: "prototype", bound: atLeast(least)}
 		trials = append(trials,
-			trial{config: c, goals: []goal{{id: id, what: "throughput, " + what, metric: MetricMBps, reference: "prototype", bound: atLeast(least)}}},
+			trial{config: c, goals: withKept(throughput, "raw write")},
 			trial{config: timed, goals: []goal{{id: id + "/p99.9", what: "p99.9 latency, " + what, metric: MetricP999, reference: "prototype", bound: bound{none: true}}}})
 	}
 	return trials
@@ -75,13 +77,17 @@ func sustainedTrials(s *scale) []trial {
 // flushTrials returns the trials of goal P3.
 func flushTrials(*scale) []trial {
 	var trials []trial
-	for _, size := range []int{1 << 10, 16 << 10} {
-		trials = append(trials, trial{
-			config: Config{Workload: Append, RecordBytes: size, Level: "fsync"},
-			goals: []goal{{id: "P3/" + SizeText(int64(size)), what: "median latency, " + recordsText(size), metric: MetricP50,
-				reference: "raw flush", bound: atMost(1.05)}},
-		})
+	one := func(size int, b bound) {
+		goals := []goal{{id: "P3/" + SizeText(int64(size)), what: "median latency, " + recordsText(size), metric: MetricP50,
+			reference: "raw flush", bound: b}}
+		if size >= largeFlushBytes {
+			goals = withKept(goals[0], "raw flush")
+		}
+		trials = append(trials, trial{config: Config{Workload: Append, RecordBytes: size, Level: "fsync"}, goals: goals})
 	}
+	one(1<<10, atMost(1.05))
+	one(16<<10, atMost(1.05))
+	one(64<<10, bound{none: true})
 	return trials
 }
 

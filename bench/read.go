@@ -33,7 +33,7 @@ func (r *reading) read(ctx context.Context, length time.Duration) (sample, error
 	samples := make([]sample, r.config.Writers)
 	errs := make([]error, r.config.Writers)
 	var running sync.WaitGroup
-	start := time.Now()
+	processor, start := ownProcessorTime(), time.Now()
 	for i := range samples {
 		running.Go(func() {
 			labels := pprof.Labels("stage", r.stage, "partition", strconv.Itoa(i%r.config.Partitions))
@@ -49,7 +49,7 @@ func (r *reading) read(ctx context.Context, length time.Duration) (sample, error
 		})
 	}
 	r.config.meter.During(running.Wait)
-	sum := sample{elapsed: time.Since(start)}
+	sum := sample{elapsed: time.Since(start), processor: ownProcessorTime() - processor}
 	for _, s := range samples {
 		sum.ops, sum.bytes = sum.ops+s.ops, sum.bytes+s.bytes
 	}

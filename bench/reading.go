@@ -16,6 +16,12 @@ var limitTexts = map[string]string{
 	rawRunSide:              "a program that only checks, decodes, encodes and writes the same transactions, with the same overlap",
 	"scan and rewrite":      rewriteText,
 	"cold scan and rewrite": rewriteText,
+
+	"raw write" + keptSuffix:        "a program that only writes each batch to the end of a new file",
+	"raw flush" + keptSuffix:        "a program that only writes the bytes to the end of a new file and flushes it",
+	"raw group commit" + keptSuffix: "a program that does only a group commit to the end of a new file",
+	rawPipelineSide + keptSuffix:    "a program that only checks, decodes and encodes the same batches, and writes them to the end of a new file",
+	rawRunSide + keptSuffix:         "a program that only checks, decodes and encodes the same transactions, and writes them to the end of a new file with the same overlap",
 }
 
 const rewriteText = "a program that only reads, checks, rewrites and flushes the data"

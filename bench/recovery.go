@@ -191,11 +191,12 @@ func (o *reopening) round(ctx context.Context) (s sample, err error) {
 			return s, err
 		}
 	}
-	start := time.Now()
+	processor, start := ownProcessorTime(), time.Now()
 	if err := e.reopen(ctx); err != nil {
 		return s, err
 	}
 	s.ops, s.elapsed = 1, time.Since(start)
+	s.processor = ownProcessorTime() - processor
 	err = errors.Join(e.checkPartitions(), e.store.Close(context.Background()))
 	return s, errors.Join(err, os.RemoveAll(dir))
 }
@@ -277,7 +278,7 @@ func (w *rewriting) round(context.Context) (s sample, err error) {
 		}
 	}
 	buffer := w.buffer
-	start := time.Now()
+	processor, start := ownProcessorTime(), time.Now()
 	for pos := int64(0); ; {
 		n, err := w.file.ReadAt(buffer, pos)
 		if err != nil && err != io.EOF {
@@ -298,6 +299,7 @@ func (w *rewriting) round(context.Context) (s sample, err error) {
 	}
 	err = datasync(w.file)
 	s.ops, s.elapsed = 1, time.Since(start)
+	s.processor = ownProcessorTime() - processor
 	return s, err
 }
 

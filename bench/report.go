@@ -28,7 +28,12 @@ type Report struct {
 
 	// Broker is set if the run loaded a running broker. Engine and Machine then describe the client.
 	Broker *Broker
+
+	method int // the version of the method; 0 in reports of release 0.8.0 and earlier
 }
+
+// methodVersion counts the changes of the method that make figures differ from earlier ones.
+const methodVersion = 1
 
 // ServerProfile is the profile of a report on a running broker.
 const ServerProfile = "server"
@@ -71,7 +76,8 @@ type Result struct {
 	// Others has the share of the processors that other programs used, of each round.
 	Others []float64 `json:"others,omitempty"`
 	// Costs has other costs for each operation, of each round, by their units in Go's
-	// benchmarks. Only Scale measures them.
+	// benchmarks. Scale measures all of CostNames. A workload without a Rate has "cpu-ns/op": the processor time of
+	// the whole process during the round, which includes the store's background work and the building of batches.
 	Costs       map[Metric][]float64 `json:"costs,omitempty"`
 	Interrupted bool                 `json:"interrupted"`
 
@@ -164,6 +170,7 @@ func (r *Report) add(c *Config, all []series, interrupted bool) {
 				result.Compressed = append(result.Compressed, one.compressed)
 			}
 		}
+		result.Costs = processorCosts(s.samples)
 		if s.samples[0].latency != nil {
 			result.P50, result.P99, result.P999 = s.values(MetricP50), s.values(MetricP99), s.values(MetricP999)
 			merged := newHistogram()
@@ -175,6 +182,18 @@ func (r *Report) add(c *Config, all []series, interrupted bool) {
 		}
 		r.Results = append(r.Results, result)
 	}
+}
+
+// processorCosts returns the processor time for an operation in each round, or nil unless all rounds have it.
+func processorCosts(rounds []sample) map[Metric][]float64 {
+	var each []float64
+	for _, one := range rounds {
+		if one.processor <= 0 || one.ops <= 0 {
+			return nil
+		}
+		each = append(each, float64(one.processor)/float64(one.ops))
+	}
+	return map[Metric][]float64{costProcessor: each}
 }
 
 // WriteJSON writes the report with one JSON object per line: first the run with its
@@ -214,10 +233,11 @@ type runLine struct {
 	Machine     Machine   `json:"machine"`
 	Interrupted bool      `json:"interrupted"`
 	Broker      *Broker   `json:"broker,omitempty"`
+	Method      int       `json:"method,omitempty"`
 }
 
 func (r *Report) runLine() runLine {
-	return runLine{Format, r.Started, r.Profile, r.Engine, r.Machine, r.Interrupted, r.Broker}
+	return runLine{Format, r.Started, r.Profile, r.Engine, r.Machine, r.Interrupted, r.Broker, r.method}
 }
 
 // WriteGo writes the results in the format of Go's benchmarks, one line per round, for

@@ -27,6 +27,7 @@ type sample struct {
 	ops, bytes int64
 	compressed int64 // what bytes are after compression; 0: there is no compression
 	elapsed    time.Duration
+	processor  time.Duration           // of the whole process during the round; 0: it was not measured
 	latency    *hdrhistogram.Histogram // nil: the latency of single operations was not measured
 	value      float64                 // the figure of a metric without a constant
 	others     float64                 // share of the processors that others used during the round of all sides

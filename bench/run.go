@@ -13,7 +13,7 @@ import (
 // Interrupted set. Other errors are ErrInvalidConfig, ErrDiskSpace, and those of the
 // engine and the file system.
 func Run(ctx context.Context, w *Workspace, c Config) (*Report, error) {
-	r := &Report{Started: time.Now()}
+	r := &Report{Started: time.Now(), method: methodVersion}
 	c, err := c.Normalize()
 	if err != nil {
 		return r, err
@@ -26,6 +26,7 @@ func Run(ctx context.Context, w *Workspace, c Config) (*Report, error) {
 		return r, err
 	}
 	c.pace = pace{least: c.Rounds, until: r.Started.Add(estimate.Time)}
+	c.prepareIn(w)
 	c.isRun = c.Workload != Limits && c.Workload != Compaction && c.Workload != Recovery
 	if r.Machine, err = ThisMachine(ctx, w); err == nil {
 		err = r.run(ctx, w, &c, nil)
@@ -100,7 +101,7 @@ const (
 	stageEngine = "engine"
 )
 
-// appendSides returns the engine and the reference for appends.
+// appendSides returns the engine and the references for appends.
 func (c *Config) appendSides(dir string) []namedSide {
 	metric := MetricMBps
 	if c.Timed {
@@ -118,16 +119,35 @@ func (c *Config) appendSides(dir string) []namedSide {
 	if !c.Limits {
 		return sides
 	}
-	raw := cyclicFile{name: filepath.Join(dir, "raw"), state: c.Files}
 	switch {
-	case c.Level == "fsync" && c.Writers > 1:
-		return append(sides, side("raw group commit", &groupCommit{cyclicFile: raw}))
 	case c.Level == "fsync":
-		return append(sides, side("raw flush", &rawFlush{cyclicFile: raw}))
+		sides = append(sides, side(c.rawSink(rawFile{name: filepath.Join(dir, "raw"), state: c.Files})))
 	case c.Burst > 0:
-		return append(sides, side("floor", newFloor(filepath.Join(dir, "floor"), c.RecordsPerBatch > 1)))
+		sides = append(sides, side("floor", newFloor(filepath.Join(dir, "floor"), c.RecordsPerBatch > 1)))
+	default:
+		sides = append(sides, side("prototype", newRing(filepath.Join(dir, "ring"), c.SegmentBytes)))
 	}
-	return append(sides, side("prototype", newRing(filepath.Join(dir, "ring"), c.SegmentBytes)))
+	if c.hasKeptAppends() {
+		name, kept := c.rawSink(c.keptFile(filepath.Join(dir, "kept")))
+		sides = append(sides, side(name+keptSuffix, kept))
+	}
+	return sides
+}
+
+// largeFlushBytes is the size of a batch from which a flush is bound by its bytes. For smaller batches, a log can overwrite
+// a journal, so a reference that flushes new blocks would be no limit.
+const largeFlushBytes = 16 << 10
+
+// hasKeptAppends reports whether the workload has a second reference for appends, which keeps its bytes. Sustained
+// appends and large flushes have one.
+func (c *Config) hasKeptAppends() bool {
+	switch {
+	case c.Workload != Append || !c.Limits:
+		return false
+	case c.Level == "fsync":
+		return c.batchBytes() >= largeFlushBytes
+	}
+	return c.Burst == 0 && !c.Timed
 }
 
 func (c *Config) readSides(dir string) []namedSide {
@@ -184,6 +204,9 @@ func (c Config) Estimate() Estimate {
 	}
 	// The data of the last round is deleted only after the next round is written.
 	e := Estimate{Disk: sides*(3*c.Bytes+2*c.SegmentBytes+rawFileBytes) + storeBytes}
+	if c.hasKeptAppends() { // Its file fits into the space that is counted for the first reference.
+		sides++
+	}
 	switch c.Workload {
 	case Dedup:
 		sides = 3
@@ -195,6 +218,10 @@ func (c Config) Estimate() Estimate {
 	case Pipeline: // The loop and RunPipeline have a store each, and their limits only one file.
 		stores := 2 * (3*c.Bytes + 2*c.SegmentBytes + storeBytes)
 		e.Disk = stores + inputBytesMax + c.runInputBytes() + 2*rawFileBytes + c.coordinatorBytes()
+		if c.Limits { // Two more keep their bytes.
+			sides++
+			e.Disk += 2 * c.keptBytes()
+		}
 		sides = 2 * sides
 	case Offsets:
 		e.Disk += int64(c.Rounds+1) * c.Bytes

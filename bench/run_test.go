@@ -52,8 +52,9 @@ func TestWorkloads(t *testing.T) {
 	}{
 		{"append fsync", small(Append), "engine, raw flush"},
 		{"append fsync shared", with(Append, func(c *Config) { c.Writers, c.Partitions = 4, 8 }), "engine, flusher, raw group commit"},
-		{"append os", with(Append, func(c *Config) { c.Level = "os" }), "engine, prototype"},
-		{"append os plain fresh", with(Append, func(c *Config) { c.Level, c.Producer, c.Files = "os", Plain, Fresh }), "engine, prototype"},
+		{"append os", with(Append, func(c *Config) { c.Level = "os" }), "engine, prototype, raw write kept"},
+		{"append large flushes", with(Append, func(c *Config) { c.RecordBytes, c.Writers = 16<<10, 2 }), "engine, flusher, raw group commit, raw group commit kept"},
+		{"append os plain fresh", with(Append, func(c *Config) { c.Level, c.Producer, c.Files = "os", Plain, Fresh }), "engine, prototype, raw write kept"},
 		{"append idempotent fresh", with(Append, func(c *Config) { c.Files = Fresh }), "engine, raw flush"},
 		{"append burst", with(Append, func(c *Config) { c.Level, c.Burst = "os", 16<<10 }), "engine, floor"},
 		{"append burst many", with(Append, func(c *Config) { c.Level, c.Burst, c.RecordsPerBatch = "os", 16<<10, 10 }), "engine, floor"},

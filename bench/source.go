@@ -1,6 +1,8 @@
 package bench
 
 import (
+	"bytes"
+	"encoding/binary"
 	"math/rand/v2"
 	"time"
 
@@ -8,8 +10,7 @@ import (
 )
 
 // source builds the batches that one writer appends to one partition. fill builds several
-// at a time, outside of the measured time, and next returns one of them. A source is not
-// safe for concurrent use.
+// at a time, and next returns one of them. A source is not safe for concurrent use.
 type source struct {
 	records   int
 	least     int // batches of one fill
@@ -19,6 +20,10 @@ type source struct {
 	repeat    bool // repeat the first batch of each producer
 	// compressed is the batch of which all batches are copies; nil: they are built from value.
 	compressed *compressedBatch
+	// drafts is set if the sink encodes the records itself. The source then builds only the headers of its
+	// batches, so that a round does not pay for encoding them twice. model is the one whole batch.
+	drafts bool
+	model  batch.Batch
 
 	builder batch.Builder
 	count   int64 // batches built since restart
@@ -60,10 +65,6 @@ func (s *source) fill(size int64) error {
 	if s.left() > 0 {
 		return nil
 	}
-	if s.producers == 0 && len(s.ends) > 0 && s.filled() >= size {
-		s.taken = 0 // without sequences the same batches can be used again
-		return nil
-	}
 	s.arena, s.ends, s.taken = s.arena[:0], s.ends[:0], 0
 	now := time.Now().UnixMilli()
 	for len(s.ends) < s.least || s.filled() < size {
@@ -76,10 +77,21 @@ func (s *source) fill(size int64) error {
 
 // filled returns the bytes of the batches of the last fill, before compression.
 func (s *source) filled() int64 {
-	if s.compressed != nil {
+	switch {
+	case s.compressed != nil:
 		return int64(len(s.ends)) * s.compressed.plainBytes
+	case s.drafts:
+		return int64(len(s.ends) * len(s.model))
 	}
 	return int64(len(s.arena))
+}
+
+// sizeOf returns the size of a batch that next has returned, with its records.
+func (s *source) sizeOf(b batch.Batch) int64 {
+	if s.drafts {
+		return int64(len(s.model))
+	}
+	return int64(len(b))
 }
 
 // valueAt returns the value of record i of each batch.
@@ -100,12 +112,25 @@ func (s *source) add(now int64) error {
 		}
 		o.BaseSequence = int32(turn * int64(s.records) & 0x7fffffff)
 	}
-	if err := s.build(o, now); err != nil {
+	if s.model != nil {
+		s.copyHeader(o, now)
+	} else if err := s.build(o, now); err != nil {
 		return err
+	}
+	if s.drafts && s.model == nil {
+		s.model = bytes.Clone(s.arena)
 	}
 	s.ends = append(s.ends, len(s.arena))
 	s.count++
 	return nil
+}
+
+// copyHeader appends the header of the model to the arena, with the fields that a draft takes from it.
+func (s *source) copyHeader(o batch.BuilderOptions, now int64) {
+	start := len(s.arena)
+	s.arena = append(s.arena, s.model[:batch.HeaderSize]...)
+	setProducer(s.arena[start:], o.Producer, o.BaseSequence)
+	binary.BigEndian.PutUint64(s.arena[start+posBaseTimestamp:], uint64(now))
 }
 
 // build appends a batch to the arena.

@@ -14,7 +14,7 @@ type Profile string
 
 // Profiles.
 const (
-	Quick    Profile = "quick"    // about four minutes, for a first report
+	Quick    Profile = "quick"    // about five minutes, for a first report
 	Standard Profile = "standard" // some minutes, for comparisons
 	NVMe     Profile = "nvme"     // for a server with a fast device: long rounds, with the data sizes of the goals
 )
@@ -162,6 +162,9 @@ func (s SuiteConfig) trials() ([]trial, error) {
 	for i := range trials {
 		c := &trials[i].config
 		c.Limits = !s.Bare
+		if s.Bare { // These rows would only repeat others.
+			trials[i].goals = slices.DeleteFunc(trials[i].goals, func(g goal) bool { return strings.HasSuffix(g.reference, keptSuffix) })
+		}
 		c.Crash, c.AfterPowerLoss, c.FS, c.Progress = s.Base.Crash, s.Base.AfterPowerLoss, s.Base.FS, s.Base.Progress
 		c.Direct, c.ParallelJournal = s.Base.Direct, s.Base.ParallelJournal
 		setDefault(&c.Rounds, sc.rounds)
@@ -224,7 +227,7 @@ func (t *trial) estimate() Estimate {
 // The group "cores" lowers GOMAXPROCS for the whole process during its rounds, and sets it back afterwards.
 func Suite(ctx context.Context, w *Workspace, s SuiteConfig) (*Report, error) {
 	setDefault(&s.Profile, Quick)
-	r := &Report{Started: time.Now(), Profile: string(s.Profile)}
+	r := &Report{Started: time.Now(), Profile: string(s.Profile), method: methodVersion}
 	trials, err := s.trials()
 	if err != nil {
 		return r, err
@@ -271,6 +274,7 @@ func (r *Report) trial(ctx context.Context, w *Workspace, t *trial) error {
 			t.goals[i].bound.slack = openSlack.Seconds() + r.Machine.FlushP50/1e6
 		}
 	}
+	t.config.prepareIn(w)
 	if t.sides == nil {
 		return errors.Join(r.run(ctx, w, &t.config, t.goals), w.removeTrials())
 	}

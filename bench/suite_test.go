@@ -30,12 +30,12 @@ func TestSuite(t *testing.T) {
 	if r.Profile != string(Quick) {
 		t.Errorf("profile %q", r.Profile)
 	}
-	onlyReported := []string{"P2/1KiB/p99.9", "P4/8x4", "P4/8x4/serial", "P9/1x100", "P9/64/serial"}
+	onlyReported := []string{"P2/1KiB/p99.9", "P3/64KiB", "P4/8x4", "P4/8x4/serial", "P9/1x100", "P9/64/serial"}
 	seen := map[string]bool{}
 	for _, row := range r.Rows {
 		promise, _, _ := strings.Cut(row.ID, "/")
 		seen[promise] = true
-		withoutGoal := slices.Contains(onlyReported, row.ID) || promise == coresGroup
+		withoutGoal := slices.Contains(onlyReported, row.ID) || promise == coresGroup || strings.HasSuffix(row.ID, "/kept")
 		judged := !withoutGoal && !row.Disturbed
 		if row.Measured == nil || row.Holds != nil != judged || row.Spread == nil || row.Goal == "" != withoutGoal || row.What == "" {
 			t.Errorf("row %+v", row)
@@ -119,7 +119,7 @@ func TestSuiteInterrupted(t *testing.T) {
 	if !errors.Is(err, context.Canceled) || !r.Interrupted {
 		t.Fatalf("error %v, interrupted %t", err, r.Interrupted)
 	}
-	if len(r.Rows) != 2 || r.Rows[0].Measured == nil || r.Rows[1].Measured != nil || !r.Rows[1].Interrupted {
+	if len(r.Rows) != 3 || r.Rows[0].Measured == nil || r.Rows[1].Measured != nil || !r.Rows[1].Interrupted {
 		t.Errorf("rows %+v", r.Rows)
 	}
 }

@@ -30,6 +30,7 @@ type turns struct {
 	stage  string // for profiles
 	job    job
 	done   []int64 // number of operations of each writer
+	last   sample  // of the last round or warm-up
 	// measured, if set, is called before each round, and the function that it returns
 	// after the round.
 	measured func() (end func(s *sample))
@@ -59,6 +60,9 @@ func (t *turns) round(ctx context.Context) (sample, error) {
 	if err := t.job.reset(ctx); err != nil {
 		return sample{}, err
 	}
+	if err := t.config.prepareAfter(t.last); err != nil {
+		return sample{}, err
+	}
 	if t.measured == nil {
 		return t.run(ctx, t.config.Length)
 	}
@@ -77,7 +81,7 @@ func (t *turns) run(ctx context.Context, length time.Duration) (sample, error) {
 	defer cancel(nil)
 	workers := newWorkers(t.config, true)
 	var running sync.WaitGroup
-	deadline := time.Now().Add(length)
+	processor, deadline := ownProcessorTime(), time.Now().Add(length)
 	for i := range workers {
 		w := &workers[i]
 		w.deadline = deadline
@@ -90,7 +94,10 @@ func (t *turns) run(ctx context.Context, length time.Duration) (sample, error) {
 		})
 	}
 	t.config.meter.During(running.Wait)
-	return sumUp(workers), context.Cause(ctx)
+	processor = ownProcessorTime() - processor
+	t.last = sumUp(workers)
+	t.last.processor = processor
+	return t.last, context.Cause(ctx)
 }
 
 func (t *turns) work(ctx context.Context, w *worker) error {
@@ -103,7 +110,6 @@ func (t *turns) work(ctx context.Context, w *worker) error {
 		latency := time.Since(start)
 		record(w.latency, latency)
 		t.done[w.index]++
-		w.active += latency
 		w.ops, w.bytes = w.ops+1, w.bytes+size
 		w.count(latency)
 	}
@@ -135,20 +141,19 @@ func (r *rawJob) close() error { return r.sink.close() }
 
 // rawSide returns the reference of a job with that many bytes per operation.
 func (c *Config) rawSide(file string, metric Metric, size func() int64) namedSide {
-	name, s := c.rawSink(file)
+	name, s := c.rawSink(rawFile{name: file, state: c.Files})
 	return namedSide{name: name, params: c.name(), metric: metric, side: newTurns(c, name, &rawJob{sink: s, size: size})}
 }
 
 // rawSink returns a sink that writes and flushes. Several writers share a flush, and os durability has none.
-func (c *Config) rawSink(file string) (name string, _ sink) {
-	raw := cyclicFile{name: file, state: c.Files}
+func (c *Config) rawSink(raw rawFile) (name string, _ sink) {
 	switch {
 	case c.Level == "os":
-		return "raw write", &rawWrite{cyclicFile: raw}
+		return "raw write", &rawWrite{rawFile: raw}
 	case c.Writers > 1:
-		return "raw group commit", &groupCommit{cyclicFile: raw}
+		return "raw group commit", &groupCommit{rawFile: raw}
 	}
-	return "raw flush", &rawFlush{cyclicFile: raw}
+	return "raw flush", &rawFlush{rawFile: raw}
 }
 
 // derived returns a side whose figure another side has measured in the same round.

@@ -34,6 +34,8 @@ type Workspace struct {
 	dir    string
 	mark   *os.File // locked while the workspace is open
 	trials int
+
+	prepareRound func(dir string, bytes int64) error
 }
 
 // OpenWorkspace creates a directory, whose parent must exist, or opens an existing one.
@@ -55,7 +57,7 @@ func OpenWorkspace(dir string) (*Workspace, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &Workspace{dir: dir, mark: mark}
+	w := &Workspace{dir: dir, mark: mark, prepareRound: PrepareRound}
 	if err := control(mark, func(fd int) error { return unix.Flock(fd, unix.LOCK_EX|unix.LOCK_NB) }); err != nil {
 		return nil, errors.Join(fmt.Errorf("%w: wait for it, or take another one than %s", ErrInUse, dir), mark.Close())
 	}

@@ -54,6 +54,7 @@ type benchRun struct {
 	keep                 bool
 	config               bench.Config
 	series               []seriesRow // set by the measurement, if it is a series
+	runSeries            []seriesRow // the same for RunPipeline
 }
 
 // commonFlags adds the flags that all measuring commands share.
@@ -119,6 +120,7 @@ func (r *benchRun) run(cmd *cobra.Command, estimate bench.Estimate, measure func
 	if report != nil && (err == nil || len(report.Results)+len(report.Rows) > 0) {
 		report.Engine = ui.Version()
 		out.series = r.series
+		out.runSeries = r.runSeries
 		if err := errors.Join(out.report(report), r.page.write(cmd, report, nil)); err != nil {
 			return err
 		}

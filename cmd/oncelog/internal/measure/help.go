@@ -21,11 +21,11 @@ with --topic.
 The other benchmarks run the engine in this process, and never use a broker.
 All their files are in DIR/` + benchDirName + ` (--dir), which is removed at the end.
 They print how much disk space and time they need, and do not start if there is
-too little space. Each figure is the median of several rounds.
+too little space. Each figure is the median of several rounds. A workload also
+reports the processor time for one operation.
 
 If the rounds of a workload or a load add up to ten seconds, it also prints the
-rate and the latencies of each second, and --html plots them. These rates
-include the time in which the benchmark builds its records.
+rate and the latencies of each second, and --html plots them.
 
 --profile has two meanings. With a broker, it names a saved connection, as in
 the other commands. In the benchmarks of the engine, it names a directory for
@@ -80,7 +80,7 @@ are due at a fixed rate, whatever the broker does, so a stall shows in every
 record that it delays. Both clients use franz-go. The producer is idempotent,
 and uses acks=all.`
 
-const benchExamples = `  # a first check of this machine, in about four minutes
+const benchExamples = `  # a first check of this machine, in about five minutes
   oncelog bench suite --dir /var/lib/oncelog
 
   # produce, consume, transactions and latency on a running broker
@@ -100,7 +100,11 @@ result, and its share of a reference. That is the result of a minimal program
 that does only the unavoidable work, in alternating rounds. The report ends with
 the main figures for appends, transactions, pipelines and reads.
 
-  quick     the default; takes about four minutes, with rounds of one second
+Most references overwrite one file, which a log cannot do. Sustained appends,
+large flushes and pipelines therefore have a second reference, which keeps its
+bytes in a new file. The report shows both shares.
+
+  quick     the default; takes about five minutes, with rounds of one second
   standard  takes about ten minutes, with more rounds and more data
   nvme      takes an hour, and needs a fast disk with 40 GiB of free space
 

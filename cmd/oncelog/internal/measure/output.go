@@ -24,6 +24,8 @@ type benchOutput struct {
 	format string
 	goals  bool        // the text of a suite includes the goals and ids
 	series []seriesRow // the text of a workload ends with their table
+
+	runSeries []seriesRow // of RunPipeline, whose table comes first
 }
 
 func newBenchOutput(w io.Writer, format string) (*benchOutput, error) {
@@ -65,7 +67,7 @@ func (b *benchOutput) report(r *bench.Report) error {
 		if err := out.Flush(); err != nil || len(r.Results) == 0 {
 			return err
 		}
-		if err := showSeries(b.w, "Summary of the series", "ops", b.series); err != nil {
+		if err := b.showSeries(); err != nil {
 			return err
 		}
 		_, err := io.WriteString(b.w, legend+b.compressionNote(r))
@@ -77,9 +79,22 @@ func (b *benchOutput) report(r *bench.Report) error {
 	return out.Flush()
 }
 
+// showSeries prints the table of a series. A pipeline has one for each of its two ways.
+func (b *benchOutput) showSeries() error {
+	title := "Summary of the series"
+	if len(b.runSeries) > 0 {
+		if err := showSeries(b.w, title+" for RunPipeline", "records", b.runSeries); err != nil {
+			return err
+		}
+		title += " for the loop by hand"
+	}
+	return showSeries(b.w, title, "ops", b.series)
+}
+
 const resultsLegend = `
 SIDE is the engine, or a program that it is compared with. MEDIAN and RANGE summarize the rounds, in
-the UNIT of the row. P50_US to MAX_US are percentiles of the time of one operation, in µs.
+the UNIT of the row. P50_US to MAX_US are percentiles of the time of one operation, in µs. CPU_US is
+the processor time of the whole process for one operation.
 `
 
 // compressionNote says which bytes a report with compression counts, and how well they compressed.
@@ -121,6 +136,7 @@ func showResults(out *ui.Output, r *bench.Report) {
 			out.Cell(q.name, optionalText(q.value, known), true)
 		}
 		out.Int("rounds", int64(one.Rounds))
+		out.Cell("cpu_us", optionalText(one.Cost(costProcessor)/1e3, len(one.Costs[costProcessor]) > 0), true)
 		out.End()
 	}
 }

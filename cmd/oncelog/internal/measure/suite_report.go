@@ -15,8 +15,15 @@ const suiteRow = "%-58s %12s %12s %8s  %s"
 // runPipelineRows begins the ids of the rows of RunPipeline, which have another reference than the rest of their group.
 const runPipelineRows = "loop/run/"
 
+// keptRows ends the ids of the rows that repeat the row before them, with a reference that keeps its bytes.
+const keptRows = "/kept"
+
+// buildingNote ends the groups whose rates differ from those of the command "bench append".
+const buildingNote = "The time in which the batches are built is not counted, for oncelog or for a reference."
+
 const shareNote = `SHARE is how close oncelog comes to the REFERENCE, a minimal program that runs in
-alternating rounds. Higher is better, also for times. Above 100%, oncelog was the faster one.`
+alternating rounds. Higher is better, also for times. Above 100%, oncelog was the faster one.
+Outside of bursts, every program that writes begins each round with warm memory.`
 
 const flusherNote = "The flusher is the one goroutine that writes the journal, and can use at most one core."
 
@@ -92,17 +99,18 @@ func showGroup(w io.Writer, p bench.Promise, rows []bench.Row, goals bool) {
 	if slices.ContainsFunc(rows, func(row bench.Row) bool { return row.Bottleneck != nil }) {
 		fmt.Fprintln(w, "  "+flusherNote)
 	}
-	baseline, runBaseline := "", ""
+	var references []string
 	for i := range rows {
 		row := &rows[i]
 		what, reference, share, note := strings.TrimPrefix(row.What, p.What+": "), "", "", ""
 		if row.Share != nil {
 			reference, share = row.Metric.Text(*row.Reference), shareText(*row.Share)
-			if strings.HasPrefix(row.ID, runPipelineRows) {
-				runBaseline = row.Baseline
-			} else {
-				baseline = row.Baseline
+			if text := referenceText(row); !slices.Contains(references, text) {
+				references = append(references, text)
 			}
+		}
+		if strings.HasSuffix(row.ID, keptRows) {
+			what = "  with the second reference, which keeps its bytes"
 		}
 		if row.Noisy {
 			note = "noisy"
@@ -121,12 +129,24 @@ func showGroup(w io.Writer, p bench.Promise, rows []bench.Row, goals bool) {
 			fmt.Fprintf(w, "    %s: %s\n", row.ID, goalText(row))
 		}
 	}
-	if baseline != "" {
-		fmt.Fprintf(w, "  The reference is %s.\n", baseline)
+	for _, text := range references {
+		writeWrapped(w, "  ", text, " ")
 	}
-	if runBaseline != "" {
-		writeWrapped(w, "  ", "The reference of RunPipeline is "+runBaseline+".", " ")
+	if p.Name == "burst" || p.Name == "sustained" {
+		writeWrapped(w, "  ", buildingNote, " ")
 	}
+}
+
+// referenceText returns the sentence that describes the reference of a row.
+func referenceText(row *bench.Row) string {
+	subject := "The reference"
+	if strings.HasSuffix(row.ID, keptRows) {
+		subject = "The second reference"
+	}
+	if strings.HasPrefix(row.ID, runPipelineRows) {
+		subject += " of RunPipeline"
+	}
+	return subject + " is " + row.Baseline + "."
 }
 
 func suiteLine(w io.Writer, what, result, reference, share, note string) {

@@ -41,3 +41,16 @@ On this machine:
 		t.Errorf("got\n%s\nwant this end:%s", got, want)
 	}
 }
+
+func TestSuiteText_BothReferences(t *testing.T) {
+	row := func(id, baseline string, reference float64) bench.Row {
+		return bench.Row{ID: id, What: "work", Metric: bench.MetricRecords, Measured: new(300.0), Reference: &reference,
+			Share: new(300 / reference), Baseline: baseline}
+	}
+	r := &bench.Report{Rows: []bench.Row{row("loop/run/os", "one", 1000), row("loop/run/os/kept", "another", 600)}}
+	const want = "work 300/s 1,000/s 30% with the second reference, which keeps its bytes 300/s 600/s 50% " +
+		"The reference of RunPipeline is one. The second reference of RunPipeline is another."
+	if got := suiteText(r, false); !strings.Contains(strings.Join(strings.Fields(got), " "), want) {
+		t.Errorf("got\n%s\nwant %s", got, want)
+	}
+}

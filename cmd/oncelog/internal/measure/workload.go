@@ -35,6 +35,10 @@ Without --rate, each writer appends again as soon as its last append returns
 times (open loop). Latency is then measured from the time at which an append was
 due, so a stall shows in every append that it delays.
 
+The rate includes the time in which the writers build their batches, for any
+number of writers. The processor time for an append includes it too, and the
+store's background work. It is not measured with --rate, whose writers spin.
+
 With --compression, the values are JSON events, and MB/s counts the bytes before
 compression. Large batches shrink to between a fifth and a third. The time
 includes the engine's decompression, with which it validates each batch. It
@@ -46,7 +50,12 @@ With --limits, a reference program runs in alternating rounds with the engine:
   fsync durability, more writers  performs a group commit
   os durability with --burst      copies and checksums each batch in memory
   os durability                   fills a ring buffer that is written to files
-                                  in the background`,
+                                  in the background
+
+The programs that flush overwrite one file, which a log cannot do. From 16 KiB
+per batch, a second reference therefore keeps its bytes in a new file. With os
+durability, a second reference writes each batch to a new file, unless you set
+--burst, --rate or --timed.`,
 		more: `  # latency at 10 000 appends/s with os durability and a flush every 20 ms
   oncelog bench append --durability os --rate 10000 --flush-every 20ms --limits
 
@@ -146,21 +155,25 @@ It writes the same bytes without an engine:
 		long: `Measure two ways to copy a topic exactly once with the library. They run in
 alternating rounds, and the report says how many times as fast RunPipeline is.
 
-The loop by hand polls --batch records, sends them to another topic, and commits
-them in one transaction with its position. Latency is the time of one such pass.
-Latencies, the figures of each second and the table of a series are those of the
-loop only.
-
 Store.RunPipeline chooses the size of its transactions, so --batch sets only the
 batches of its input. It has --writers workers, at most 1000, with one partition
 of the input each. A round consists of whole calls, each over up to 128 MiB, so
 it can last longer than --length. The output is checked after each round.
 
-Each way has a reference program. It checks and decodes the same batches in
-memory, encodes them again, and writes them to one file. With fsync durability,
-it also flushes each transaction. The reference of RunPipeline has its workers
-and the average size of its transactions. It writes in the background, and goes
-on while up to four commits wait for a flush.`,
+The loop by hand polls --batch records, sends them to another topic, and commits
+them in one transaction with its position. Latency is the time of one such pass.
+Latencies and the figures of each second are those of the loop only.
+
+Each way has two reference programs. They check and decode the same batches in
+memory, and encode them again. One overwrites a file with them, and the other
+keeps its bytes in a new file, as a log must. With fsync durability, they also
+flush each transaction. The references of RunPipeline have its workers and the
+average size of its transactions. They write in the background, and go on while
+up to four commits wait for a flush.
+
+All programs run with warm memory. Before each round, the benchmark syncs the
+file system, and touches as much memory as the round may write. A virtual
+machine would otherwise charge the programs that keep bytes for each new page.`,
 		more: `  oncelog bench pipeline --durability os,fsync --rounds 9
   oncelog bench pipeline --durability os,fsync --batch 10,100,500`,
 		flags: func(cmd *cobra.Command, c *bench.Config) {
@@ -271,7 +284,8 @@ of programs runs in alternating rounds with the engine:
   shared  a group commit
   read    reads of 1 MiB with checksums
 
-Each ratio is relative to the first program of its group.`,
+Each ratio is relative to the first program of its group. The group memory does
+not count the time in which the batches are built.`,
 		more: `  oncelog bench limits --size 16KiB --dir /mnt/nvme`,
 		flags: func(cmd *cobra.Command, c *bench.Config) {
 			f := cmd.Flags()
@@ -404,6 +418,12 @@ func (r *benchRun) addPoint(point []ui.Choice, report *bench.Report) {
 	// These workloads have several main results for one combination.
 	if w := r.config.Workload; w != bench.Limits && w != bench.Compaction {
 		r.series = append(r.series, seriesRow{point, report.Results[0]})
+	}
+	for _, one := range report.Results {
+		if one.Side == runPipelineSide { // It chooses the size of its transactions, so its table counts records.
+			one.Ops = pipelineRecords(&one)
+			r.runSeries = append(r.runSeries, seriesRow{point, one})
+		}
 	}
 }
 

@@ -25,14 +25,9 @@ var figureNames = map[string]string{
 
 // showWorkload prints the results of single workloads in words.
 func showWorkload(w io.Writer, r *bench.Report) {
-	for rest := r.Results; len(rest) > 0; {
-		n := 1
-		for n < len(rest) && rest[n].Name == rest[0].Name {
-			n++
-		}
-		showSides(w, rest[:n])
+	for _, results := range worksOf(r) {
+		showSides(w, results)
 		fmt.Fprintln(w)
-		rest = rest[n:]
 	}
 	limit := ""
 	for i := range r.Rows {
@@ -47,6 +42,26 @@ func showWorkload(w io.Writer, r *bench.Report) {
 		}
 		writeWrapped(w, "", text, " ")
 	}
+}
+
+// runPipelineSide is the side of RunPipeline in the results of a pipeline.
+const runPipelineSide = "RunPipeline"
+
+// worksOf returns the results of each work. RunPipeline comes before the loop by hand, which a report has first.
+func worksOf(r *bench.Report) (works [][]bench.Result) {
+	for rest := r.Results; len(rest) > 0; {
+		n := 1
+		for n < len(rest) && rest[n].Name == rest[0].Name {
+			n++
+		}
+		at := len(works)
+		if rest[0].Side == runPipelineSide {
+			at = max(at-1, 0)
+		}
+		works = slices.Insert(works, at, rest[:n])
+		rest = rest[n:]
+	}
+	return works
 }
 
 // showSides prints the results of one work: the engine with its further figures first, and then the other programs.
@@ -89,6 +104,52 @@ func showFigures(w io.Writer, indent string, r *bench.Result) {
 		}
 	}
 	showLatency(w, indent, "latency", r.Latency)
+	if text := processorText(r); text != "" {
+		showLine(w, indent, "processor time", text)
+	}
+}
+
+// costProcessor is the processor time for an operation, among the costs of a result.
+const costProcessor bench.Metric = "cpu-ns/op"
+
+// processorText returns the processor time for an operation, or "" if it was not measured. For a pipeline, it begins with that
+// for a record, because the transactions of its two ways have different sizes.
+func processorText(r *bench.Result) string {
+	rounds := r.Costs[costProcessor]
+	if len(rounds) == 0 {
+		return ""
+	}
+	unit := strings.TrimSuffix(operationNames[r.Config.Workload], "s")
+	switch r.Config.Workload {
+	case bench.Pipeline:
+		var perRecord []float64
+		for i, records := range pipelineRecords(r) {
+			perRecord = append(perRecord, rounds[i]*float64(r.Ops[i])/float64(records))
+		}
+		return medianNanos(perRecord) + " per record, " + medianNanos(rounds) + " per transaction"
+	case bench.Compaction:
+		unit = "record"
+	case bench.Recovery:
+		unit = "recovery"
+	}
+	return medianNanos(rounds) + " per " + unit
+}
+
+// medianNanos returns the median of some times in nanoseconds, with a unit that suits it.
+func medianNanos(rounds []float64) string {
+	nanos := stats.Median(rounds)
+	if nanos < 1000 {
+		return decimalText(nanos) + " ns"
+	}
+	return bench.MetricSeconds.Text(nanos / 1e9)
+}
+
+// pipelineRecords returns the number of records in each round of a pipeline.
+func pipelineRecords(r *bench.Result) (records []int64) {
+	for _, bytes := range r.Bytes {
+		records = append(records, bytes/int64(r.Config.RecordBytes))
+	}
+	return records
 }
 
 func showLine(w io.Writer, indent, name, text string) {
@@ -154,7 +215,21 @@ func workloadNotes(r *bench.Report) (notes string) {
 	if slices.ContainsFunc(r.Results, isNoisy) {
 		notes += "A figure is noisy if its rounds differ by more than 25%, or are fewer than three.\n"
 	}
-	return notes + roundNotes(r)
+	return notes + methodNotes(r) + roundNotes(r)
+}
+
+// methodNotes says what the figures include.
+func methodNotes(r *bench.Report) (notes string) {
+	if slices.ContainsFunc(r.Results, func(one bench.Result) bool { return len(one.Costs[costProcessor]) > 0 }) {
+		notes += "The processor time is that of the whole process during the rounds, with its background work.\n"
+	}
+	switch first := &r.Results[0]; {
+	case first.Config.Workload == bench.Pipeline:
+		notes += "Every program begins each round with warm memory.\n"
+	case strings.HasPrefix(first.Name, "append/"), first.Config.Workload == bench.Dedup:
+		notes += "Rates include the time in which the writers build their batches, and latencies do not.\n"
+	}
+	return notes
 }
 
 // roundNotes says where the rounds of the engine did not have the rate or the length that was asked for.
