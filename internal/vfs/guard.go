@@ -215,6 +215,11 @@ func (f *guardedFile) Sync() error { return f.state.sync(f.name, !f.overlaps, f.
 
 func (f *guardedFile) Datasync() error { return f.state.sync(f.name, !f.overlaps, f.File.Datasync) }
 
+// StartSync implements the function StartSync. It counts as a sync, because no later one may get its error again.
+func (f *guardedFile) StartSync(pos, n int64) error {
+	return f.state.sync(f.name, false, func() error { return StartSync(f.File, pos, n) })
+}
+
 // SyncRange implements the function SyncRange.
 func (f *guardedFile) SyncRange(pos, n int64) error {
 	return f.state.sync(f.name, false, func() error { return SyncRange(f.File, pos, n) }) // it promises nothing

@@ -50,6 +50,7 @@ func TestGuard_NoSyncCountsAfterAFailure(t *testing.T) {
 	refused("Sync", f.Sync())
 	refused("Datasync", f.Datasync())
 	refused("SyncRange", SyncRange(f, 0, 4))
+	refused("StartSync", StartSync(f, 0, 4))
 	refused("the mapping", m.Sync(0, 4))
 	must(t, errors.Join(m.Close(), f.Close()))
 	refused("a later descriptor", reopen(t, fsys, "./f").Sync())
@@ -59,6 +60,31 @@ func TestGuard_NoSyncCountsAfterAFailure(t *testing.T) {
 	must(t, create(t, fsys, "f").Sync())
 	must(t, reopen(t, Guard(fsys), "g").Sync())
 	must(t, WriteTemp(fsys, "g", []byte("new")))
+}
+
+// takingFS has files whose StartSync takes the error of a failed write-back, so that the next sync succeeds.
+type takingFS struct{ FS }
+
+type takingFile struct{ File }
+
+func (t takingFS) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
+	f, err := t.FS.OpenFile(name, flag, perm)
+	return takingFile{f}, err
+}
+
+func (f takingFile) Unwrap() File               { return f.File }
+func (f takingFile) StartSync(_, _ int64) error { return f.Sync() }
+
+func TestGuard_NoSyncCountsAfterAFailedStart(t *testing.T) {
+	f := create(t, Guard(takingFS{NewMem()}), "f")
+	writeAt(t, f, "lost", 0)
+	failWriteBack(f, syscall.ENOSPC)
+	if err := StartSync(f, 0, 4); !errors.Is(err, syscall.ENOSPC) || IsShortage(err) {
+		t.Errorf("StartSync returns %v", err)
+	}
+	if err := f.Datasync(); !IsFailedSync(err) {
+		t.Errorf("the next sync returns %v", err)
+	}
 }
 
 // pausingFS makes the first sync of all pause after the kernel has answered it.

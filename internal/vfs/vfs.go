@@ -137,7 +137,7 @@ func WriteTemp(fsys FS, name string, content []byte) error {
 
 // StartSync starts to write bytes [pos, pos+n) of a file from the page cache to the device, so
 // that the next sync has less to do. It waits only if the queue of the device is full, and makes
-// nothing durable. It does nothing if the file has no method of that name.
+// nothing durable. It does nothing if the file has no method of that name. An error counts as that of a sync.
 func StartSync(f File, pos, n int64) error {
 	if s, ok := f.(syncStarter); ok {
 		return s.StartSync(pos, n)

@@ -91,7 +91,8 @@ func (c *Cleaned) AddAborted(t index.AbortedTxn) error { return c.txns.Append(t)
 func (c *Cleaned) writePiece() (err error) {
 	n := int64(len(c.buffer))
 	if err = c.write(); err == nil {
-		err = vfs.NoSpace(vfs.StartSync(c.files[KindLog], c.size-n, n))
+		err = vfs.StartSync(c.files[KindLog], c.size-n, n)
+		err = vfs.NoSpace(vfs.SyncCause(err)) // After an error the copy is discarded.
 	}
 	if err == nil && c.Pace != nil {
 		c.piece, err = c.Pace()
