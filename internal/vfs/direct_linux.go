@@ -8,4 +8,8 @@ const (
 )
 
 // adviseHuge asks for huge pages. Without them direct writes are only slower, so a refusal is no error.
-func adviseHuge(b []byte) { _ = unix.Madvise(b, unix.MADV_HUGEPAGE) }
+// It discards the content, because memory that the heap has used before would keep its small pages.
+func adviseHuge(b []byte) {
+	_ = unix.Madvise(b, unix.MADV_HUGEPAGE)
+	_ = unix.Madvise(b, unix.MADV_DONTNEED)
+}

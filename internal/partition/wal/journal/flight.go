@@ -28,7 +28,8 @@ type flight struct {
 	// Each flight has a descriptor of its own, because Linux reports a failed write-back only once for each
 	// descriptor. The sync of a later run could otherwise take the error of this one.
 	file   vfs.File
-	buffer []byte       // in which the run is gathered
+	plain  []byte       // the flight's own buffer
+	buffer []byte       // in which the run is gathered; see runWriter.bufferFor
 	wait   func() error // takes the place of the file in a journal without one
 
 	ended chan struct{} // one token
@@ -136,7 +137,7 @@ func (j *Journal) mayLaunch(run []entry, size int64) bool {
 	if file == nil { // no descriptor is free, and the flusher needs none
 		return false
 	}
-	f.file, f.buffer = vfs.Overlap(file), newGatherBuffer()
+	f.file, f.plain = vfs.Overlap(file), newGatherBuffer()
 	return true
 }
 
@@ -154,6 +155,7 @@ func (j *Journal) gainsFromFlight(run []entry) bool {
 func (j *Journal) launchWrite(run []entry, size int64) {
 	f := j.nextFlight()
 	f.header = j.nextHeader(run, size)
+	f.buffer = j.writer.bufferFor(size, f.plain, f.header.sequence) // The runs in flight have consecutive numbers.
 	j.pos += padded(size)
 	j.launch(f, run, time.Now())
 }
@@ -324,7 +326,7 @@ func (f *flights) close() (err error) {
 	for _, spare := range f.spare {
 		if spare.file != nil {
 			err = errors.Join(err, spare.file.Close())
-			spare.file, spare.buffer = nil, nil
+			spare.file, spare.plain, spare.buffer = nil, nil, nil
 		}
 	}
 	return err

@@ -5,6 +5,9 @@ import (
 	"unsafe"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/oncelog/oncelog/internal/basics/overlap"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // gatherBufferBytes is the size of the buffer in which a run is gathered, and so of the largest run that is written
@@ -16,6 +19,25 @@ func newGatherBuffer() []byte {
 	buffer := make([]byte, gatherBufferBytes+blockBytes)
 	skip := -uintptr(unsafe.Pointer(&buffer[0])) % blockBytes
 	return buffer[skip:][:0:gatherBufferBytes]
+}
+
+// stagedBytesMin is the size up to which a run gains nothing from a huge page. A journal with only such runs takes none.
+const stagedBytesMin = 8 << 10
+
+// This does not compile unless a stage has room for all runs in flight.
+const _ = uint(len(vfs.Stage{}) - overlap.DepthMax*gatherBufferBytes)
+
+// bufferFor returns the memory in which to gather a run of a size. That is the buffer plain, or for a larger direct
+// write a part of one huge page. The disk gets such a write in one piece, instead of one for each 4 KiB. Runs that
+// are written at the same time need different parts, which are counted modulo overlap.DepthMax.
+func (w *runWriter) bufferFor(size int64, plain []byte, part uint64) []byte {
+	if w.direct == nil || size <= stagedBytesMin {
+		return plain
+	}
+	if w.stage == nil {
+		w.stage = vfs.TakeStage()
+	}
+	return w.stage[part%overlap.DepthMax*gatherBufferBytes:][:0:gatherBufferBytes]
 }
 
 // fitsBuffer reports whether a run of this size can be gathered.

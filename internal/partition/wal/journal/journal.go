@@ -215,7 +215,7 @@ func (j *Journal) Close() error {
 	// the descriptors, so they change under its lock.
 	j.flushMu.Lock()
 	defer j.release()
-	return errors.Join(j.flights.close(), j.writer.closeDirect(), j.file.Close())
+	return errors.Join(j.flights.close(), j.writer.release(), j.file.Close())
 }
 
 // IsFlushed reports whether everything that was queued is durable.

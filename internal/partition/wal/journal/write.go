@@ -54,7 +54,7 @@ func (j *Journal) write(run []entry, size int64) error {
 
 // sendGathered copies a run, and writes it past the page cache. It returns its checksum, and when the write began.
 func (j *Journal) sendGathered(h runHeader, run []entry) (sum uint64, writing time.Time, err error) {
-	b := gather(j.writer.buffer, run, h.size)
+	b := gather(j.writer.bufferFor(h.size, j.writer.buffer, 0), run, h.size)
 	sum = seal(b, &h)
 	writing = time.Now()
 	return sum, writing, j.writer.sendDirect(b, h.pos)

@@ -29,6 +29,7 @@ type runWriter struct {
 	// direct is the same file for writes past the page cache, or nil. They spare a copy, and the
 	// search of the sync for dirty pages. It takes the runs that fit into buffer.
 	direct vfs.File
+	stage  *vfs.Stage // nil until bufferFor needs it
 
 	pos     int64 // where the next bytes go
 	hash    xxhash.Digest
@@ -112,6 +113,15 @@ func (w *runWriter) closeDirect() error {
 		return nil
 	}
 	return f.Close()
+}
+
+// release gives the stage back, and closes the descriptor for direct writes. No run is being written.
+func (w *runWriter) release() error {
+	if w.stage != nil {
+		w.stage.Release()
+		w.stage = nil
+	}
+	return w.closeDirect()
 }
 
 // room returns n bytes of the common buffer, to be filled by the caller. They must fit into it.
