@@ -105,13 +105,18 @@ func hasLargeFile(b *testing.B, dir string, tp oncelog.TopicPartition) bool {
 }
 
 // BenchmarkManyPartitions reports the latency of appends at a fixed rate, and the throughput at full load, while the
-// journal's checkpoints sync 1,000 partitions. The appends that run alone go to a store with few partitions.
+// journal's checkpoints sync 1,000 partitions. The appends that run alone go to a store with few partitions. At the
+// fixed rate, no append should wait for memory.
 func BenchmarkManyPartitions(b *testing.B) {
 	b.Run("load=fixed", func(b *testing.B) {
+		var waits int64
 		round := func(partitions int) []time.Duration {
 			l := newLoad(b, partitions)
 			defer l.close()
-			return l.atFixedRate(func() { time.Sleep(roundTime) })
+			before := l.memoryWaits()
+			times := l.atFixedRate(func() { time.Sleep(roundTime) })
+			waits += l.memoryWaits() - before
+			return times
 		}
 		var alone, beside []time.Duration
 		for b.Loop() {
@@ -120,6 +125,7 @@ func BenchmarkManyPartitions(b *testing.B) {
 		}
 		reportLatencies(b, "alone", alone)
 		reportLatencies(b, "beside", beside)
+		b.ReportMetric(float64(waits)/float64(b.N), "memory-waits/op")
 	})
 	b.Run("load=full", func(b *testing.B) {
 		l := newLoad(b, manyPartitions)
@@ -165,6 +171,18 @@ func (l *load) append(i int) {
 	if _, err := l.store.Append(context.Background(), tp, l.batch, oncelog.AppendOptions{}); err != nil {
 		l.b.Error(err)
 	}
+}
+
+// memoryWaits returns how often appends have waited for the write buffer.
+func (l *load) memoryWaits() (n int64) {
+	for i := range l.partitions {
+		p, err := l.store.Find(oncelog.TopicPartition{Topic: "load", Index: int32(i)})
+		must(l.b, err)
+		m, err := p.Metrics()
+		must(l.b, err)
+		n += m.MemoryWaits
+	}
+	return n
 }
 
 // atFullLoad appends as fast as possible for some time, and returns the number of appends.

@@ -77,7 +77,7 @@ func RoomFor(size, batches int) int { return size + (batches-1)*descriptorSize }
 // closed one is memory that a WriteBack gives back. Appender only.
 func (b *Buffer) Grow(s Source, pos, offset int64, size int) bool {
 	b.Skip()
-	c := s.Take(b.id, pos, offset, size, b.recent)
+	c := s.Take(b.id, pos, offset, size, b.hint(s, pos, size))
 	if c == nil {
 		return false
 	}
@@ -88,6 +88,30 @@ func (b *Buffer) Grow(s Source, pos, offset int64, size int) bool {
 	b.chunks.add(c)
 	b.current = c
 	return true
+}
+
+// In a crowded source, a chunk is chosen for crowdedBatches batches, or for the buffer's backlog divided by
+// backlogDivisor if that is more.
+const (
+	crowdedBatches = 4
+	backlogDivisor = 8
+)
+
+// hint returns for how many bytes to choose the chunk that begins at pos, with a batch of size bytes.
+//
+// A buffer that is never idle gets ever larger chunks, however slowly it fills them. Many such buffers would fill
+// the source with empty room, and appends would wait until all of them are written back. So a crowded source gives
+// large chunks only to a buffer with a large backlog, which would otherwise need thousands of small ones.
+func (b *Buffer) hint(s Source, pos int64, size int) int {
+	if !s.IsCrowded() {
+		return b.recent
+	}
+	var backlog int64
+	if list := b.chunks.load(); len(list) > 0 {
+		backlog = pos - list[0].start - list[0].written.Load()
+	}
+	needed := max(crowdedBatches*int64(size), backlog/backlogDivisor)
+	return int(min(int64(b.recent), needed))
 }
 
 // Skip closes the current chunk, if there is one, because the next batch goes

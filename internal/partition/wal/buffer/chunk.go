@@ -18,6 +18,8 @@ type Source interface {
 	// bytes are likely to follow soon. Take never waits: it returns nil, and counts the
 	// refusal, if there is no memory now.
 	Take(id Identity, pos, offset int64, size, hint int) *Chunk
+	// IsCrowded reports whether memory is so scarce that a chunk should have little empty room.
+	IsCrowded() bool
 	// ChunkMax returns the largest size for which Take can ever return a chunk.
 	ChunkMax() int
 	// Freed returns the signal that reports each release of memory.

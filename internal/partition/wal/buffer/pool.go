@@ -58,6 +58,12 @@ func (p *Pool) ChunkMax() int {
 // Freed implements Source.
 func (p *Pool) Freed() *wait.Signal { return &p.freed }
 
+// crowdedDivisor divides the limit of a pool for the use above which it is crowded.
+const crowdedDivisor = 4
+
+// IsCrowded implements Source.
+func (p *Pool) IsCrowded() bool { return p.Stats().InUse > p.limit/crowdedDivisor }
+
 // Stats returns the current counters.
 func (p *Pool) Stats() PoolStats {
 	p.mu.Lock()

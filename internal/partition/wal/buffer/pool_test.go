@@ -1,6 +1,7 @@
 package buffer
 
 import (
+	"strconv"
 	"testing"
 
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -87,5 +88,45 @@ func TestPool_ChunkSizes(t *testing.T) {
 	buffer.Grow(p, pos, 0, 100)
 	if got := buffer.MemoryBytes(); got != ChunkBytesMin {
 		t.Errorf("%d bytes after it was idle", got)
+	}
+}
+
+// TestPool_ManySlowBuffers spreads batches evenly over buffers that are never idle. They are written back whenever
+// half of the pool's size was appended, as by the checkpoints of a journal with the same size.
+func TestPool_ManySlowBuffers(t *testing.T) {
+	const limit, partitions, size, checkpoints = 4 << 20, 64, 1100, 6
+	p, fsys := NewPool(limit), vfs.NewMem()
+	buffers := make([]*Buffer, partitions)
+	for i := range buffers {
+		buffers[i] = New(openFile(t, fsys, strconv.Itoa(i)), identity(int32(i)))
+	}
+	b, pos := newBatch(0, size, 1), int64(0)
+	for checkpoint := range checkpoints {
+		for range limit / 2 / partitions / size {
+			for _, buffer := range buffers {
+				if !buffer.Reserve(p, pos, 0, size) {
+					t.Fatalf("no memory before checkpoint %d: %+v", checkpoint, p.Stats())
+				}
+				putAt(buffer, b, pos)
+			}
+			pos += size
+		}
+		var used int64
+		for _, buffer := range buffers {
+			_, err := buffer.WriteBack(pos)
+			must(t, err)
+			used += buffer.MemoryBytes()
+		}
+		if s := p.Stats(); s.InUse != used || s.Held > limit {
+			t.Fatalf("the buffers have %d bytes, and the pool %+v", used, s)
+		}
+	}
+}
+
+func TestPool_CrowdedByOneBacklog(t *testing.T) {
+	buffer := New(openFile(t, vfs.NewMem(), "segment"), identity(1))
+	fill(t, buffer, NewPool(4<<20), 3<<20, 500)
+	if n := len(buffer.chunks.load()); n > 20 {
+		t.Errorf("a backlog of 3 MiB has %d chunks", n)
 	}
 }

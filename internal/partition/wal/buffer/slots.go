@@ -244,6 +244,9 @@ func (s *Slots) isScarce() bool {
 // Freed implements Source.
 func (s *Slots) Freed() *wait.Signal { return &s.freed }
 
+// IsCrowded implements Source. It is false, because all slots have the same size.
+func (s *Slots) IsCrowded() bool { return false }
+
 // Stats returns the current counters.
 func (s *Slots) Stats() SlotsStats {
 	s.mu.Lock()
