@@ -67,27 +67,51 @@ func TestWriteBack_StartsSync(t *testing.T) {
 	}
 }
 
+// TestWriteBack_StartSyncFails fails the start of a second copy, and that of a portion which is written once. Even on a
+// full disk the kernel may have dropped the bytes, so the partition fails and the journal keeps them.
 func TestWriteBack_StartSyncFails(t *testing.T) {
-	s := newStore(t, 1, oncelog.Options{FS: &startingFS{FS: oncelog.NewMemFS(), err: syscall.EIO}, Manual: true, JournalBytes: 16 << 20})
-	for range 21 {
-		mustAppend(t, s, partition(0), strings.Repeat("x", 100<<10))
-	}
-	s.Work(t.Context())
-	if _, err := s.Append(t.Context(), partition(0), oneRecord(t), oncelog.AppendOptions{}); !errors.Is(err, oncelog.ErrLatched) || !errors.Is(err, syscall.EIO) {
-		t.Errorf("the append after the failure: %v", err)
-	}
-	if err := s.Reopen(t.Context(), partition(0)); err != nil {
-		t.Fatal(err)
-	}
-	if got := valuesOf(t, s, oncelog.ReadUncommitted); len(got) != 21 {
-		t.Errorf("%d of 21 records are left", len(got))
+	const appends = 8
+	for _, cause := range []error{syscall.EIO, syscall.ENOSPC} {
+		for name, once := range map[string]bool{"second copy": false, "portion": true} {
+			t.Run(name+"/"+cause.Error(), func(t *testing.T) {
+				fsys := &startingFS{FS: oncelog.NewMemFS(), err: cause}
+				s := newStore(t, 1, oncelog.Options{FS: fsys, Manual: true, JournalBytes: 16 << 20})
+				b := recordOf(t, strings.Repeat("x", 100<<10))
+				for i := range appends {
+					o := oncelog.AppendOptions{NoWait: once && i < appends-1}
+					if _, err := s.Append(t.Context(), partition(0), b, o); err != nil && !errors.Is(err, oncelog.ErrOutcomeUnknown) {
+						t.Fatal(err)
+					}
+				}
+				if started := len(fsys.ends) > 0; started != once {
+					t.Fatalf("the flushes have started the ranges up to %v", fsys.ends)
+				}
+				s.Work(t.Context())
+				fsys.err = nil
+				if _, err := s.Append(t.Context(), partition(0), b, oncelog.AppendOptions{}); !errors.Is(err, oncelog.ErrLatched) || !errors.Is(err, cause) {
+					t.Errorf("the append after the failure: %v", err)
+				}
+				if n := s.Metrics().WrittenOnceBytes; n > 0 {
+					t.Errorf("the journal has left %d bytes to the segment", n)
+				}
+				if err := s.Reopen(t.Context(), partition(0)); err != nil {
+					t.Fatal(err)
+				}
+				mustAppend(t, s, partition(0), "next")
+				if got := valuesOf(t, s, oncelog.ReadUncommitted); len(got) != appends+1 {
+					t.Errorf("%d of %d records are left", len(got), appends+1)
+				}
+			})
+		}
 	}
 }
 
-func oneRecord(t *testing.T) batch.Batch {
+func oneRecord(t *testing.T) batch.Batch { return recordOf(t, "value") }
+
+func recordOf(t testing.TB, value string) batch.Batch {
 	var builder batch.Builder
 	builder.Reset(nil, batch.Plain)
-	builder.Add(1_700_000_000_000, nil, []byte("value"))
+	builder.Add(1_700_000_000_000, nil, []byte(value))
 	b, err := builder.Finish()
 	if err != nil {
 		t.Fatal(err)

@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -42,22 +43,57 @@ func BenchmarkAppendWriters(b *testing.B) {
 			if err != nil {
 				b.Fatal(err)
 			}
-			var left atomic.Int64
-			left.Store(int64(b.N))
-			b.ReportAllocs()
-			b.ResetTimer()
-			var group sync.WaitGroup
-			for range writers {
-				group.Go(func() {
-					for left.Add(-1) >= 0 {
-						if _, err := s.Append(ctx, at, raw, oncelog.AppendOptions{}); err != nil {
-							b.Error(err)
-							return
-						}
-					}
-				})
-			}
-			group.Wait()
+			appendTogether(b, s, raw, writers, 1)
 		})
 	}
+}
+
+// BenchmarkAppendFlushed appends at DurabilityFsync to the real disk: small batches that share their flushes, single
+// batches that the journal takes, and bulk data that is written once.
+func BenchmarkAppendFlushed(b *testing.B) {
+	for _, load := range []struct{ size, writers, partitions int }{
+		{1 << 10, 64, 1}, {64 << 10, 1, 1}, {256 << 10, 1, 1}, {256 << 10, 8, 1}, {64 << 10, 24, 6}, {64 << 10, 96, 6},
+	} {
+		b.Run(fmt.Sprintf("size=%d/writers=%d/partitions=%d", load.size, load.writers, load.partitions), func(b *testing.B) {
+			s, err := oncelog.Open(b.TempDir(), oncelog.Options{})
+			if err != nil {
+				b.Fatal(err)
+			}
+			defer s.Close(context.Background())
+			if err := s.CreateTopic(b.Context(), "t", oncelog.TopicConfig{Partitions: load.partitions}); err != nil {
+				b.Fatal(err)
+			}
+			// A new journal makes direct writes only after it has filled its file. These appends outlast that.
+			filling := recordOf(b, strings.Repeat("x", 128<<10))
+			for range 512 {
+				if _, err := s.Append(b.Context(), oncelog.TopicPartition{Topic: "t"}, filling, oncelog.AppendOptions{}); err != nil {
+					b.Fatal(err)
+				}
+			}
+			b.SetBytes(int64(load.size))
+			appendTogether(b, s, recordOf(b, strings.Repeat("x", load.size)), load.writers, load.partitions)
+		})
+	}
+}
+
+// appendTogether times b.N appends of a batch to the topic t. Each writer keeps to one partition.
+func appendTogether(b *testing.B, s *oncelog.Store, raw batch.Batch, writers, partitions int) {
+	var left atomic.Int64
+	left.Store(int64(b.N))
+	b.ReportAllocs()
+	b.ResetTimer()
+	defer b.StopTimer()
+	var group sync.WaitGroup
+	for i := range writers {
+		ctx, at := b.Context(), oncelog.TopicPartition{Topic: "t", Index: int32(i % partitions)}
+		group.Go(func() {
+			for left.Add(-1) >= 0 {
+				if _, err := s.Append(ctx, at, raw, oncelog.AppendOptions{}); err != nil {
+					b.Error(err)
+					return
+				}
+			}
+		})
+	}
+	group.Wait()
 }

@@ -10,6 +10,10 @@ import (
 // pageBytes is the size of a page in the kernel's cache.
 const pageBytes = 4 << 10
 
+// earlyStartBytesMin is the size from which the pieces of a WriteOnce start for the disk before its sync. A smaller
+// one has too little left to copy meanwhile, and would only be split into two requests.
+const earlyStartBytesMin = PieceBytes * 3 / 2
+
 // ErrNotWritten is returned if WriteOnce lacks space or a descriptor. The bytes are still in memory, and
 // the file has not failed.
 var ErrNotWritten = errors.New("buffer: the bytes cannot be written now")
@@ -31,7 +35,7 @@ func (b *Buffer) WriteBack(below int64) (written int64, err error) {
 		return 0, b.failed
 	}
 	list := b.chunks.load()
-	reached, written, err := b.write(list, below)
+	reached, written, err := b.write(list, below, false)
 	for _, c := range list {
 		c.written.Store(max(c.written.Load(), min(c.end(), reached)-c.start))
 	}
@@ -73,13 +77,16 @@ func (b *Buffer) writeAndKeep(below int64) error {
 	if b.failed != nil {
 		return b.failed
 	}
-	_, _, err := b.write(b.chunks.load(), below)
+	_, _, err := b.write(b.chunks.load(), below, true)
 	return err
 }
 
 // write writes what the chunks have below a position and the file lacks. It returns the position below which the
 // file then has all their bytes, and the number of bytes that it wrote. The caller holds writeMu.
-func (b *Buffer) write(list []*Chunk, below int64) (reached, written int64, err error) {
+//
+// If a sync follows, each piece but the last starts for the disk at once, so that the disk works while the next one is
+// copied. The file must then be one of a vfs.Guard, for which no error of that start is a shortage.
+func (b *Buffer) write(list []*Chunk, below int64, syncFollows bool) (reached, written int64, err error) {
 	if len(list) == 0 {
 		return 0, 0, nil
 	}
@@ -90,14 +97,16 @@ func (b *Buffer) write(list []*Chunk, below int64) (reached, written int64, err 
 		from, to := b.unwritten(c, below)
 		for from < to {
 			if !p.continuesAt(from) {
-				if err := b.writePiece(&written); err != nil {
+				total := written + p.size + below - from
+				starts := syncFollows && total >= earlyStartBytesMin
+				if err := b.writePiece(&written, starts); err != nil {
 					return p.from, written, err
 				}
 			}
 			from = p.add(c, from, to)
 		}
 	}
-	if err := b.writePiece(&written); err != nil {
+	if err := b.writePiece(&written, false); err != nil {
 		return p.from, written, err
 	}
 	return below, written, nil
@@ -111,11 +120,15 @@ func (b *Buffer) unwritten(c *Chunk, below int64) (from, to int64) {
 	return max(from, min(b.syncedEnd, to)), to
 }
 
-// writePiece writes the piece that was gathered, if there is one, and adds its size to *written. The caller holds
-// writeMu.
-func (b *Buffer) writePiece(written *int64) error {
+// writePiece writes the piece that was gathered, if there is one, and adds its size to *written. With starts set,
+// the piece also starts for the disk. The caller holds writeMu.
+func (b *Buffer) writePiece(written *int64, starts bool) error {
 	p := &b.piece
-	if err := p.writeTo(b.file); err != nil {
+	err := p.writeTo(b.file)
+	if err == nil && starts && p.size > 0 {
+		err = b.StartSync(p.from, p.size)
+	}
+	if err != nil {
 		err = fmt.Errorf("write back %d bytes at %d: %w", p.size, p.from, err)
 		if !vfs.IsShortage(err) {
 			b.failed = err

@@ -3,7 +3,9 @@ package buffer
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"math"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -129,6 +131,58 @@ func TestWriteBack_FullDevice(t *testing.T) {
 		}
 		if lost := pool.Stats().InUse; lost != 0 {
 			t.Errorf("%d bytes are still pinned", lost)
+		}
+	}
+}
+
+// recordingFile notes its writes, starts and syncs, with their ranges in KiB.
+type recordingFile struct {
+	vfs.File
+	calls []string
+}
+
+func (f *recordingFile) note(call string, pos, n int64) {
+	f.calls = append(f.calls, fmt.Sprintf("%s %d-%d", call, pos>>10, (pos+n)>>10))
+}
+
+func (f *recordingFile) WriteAt(p []byte, pos int64) (int, error) {
+	return f.WriteVAt([][]byte{p}, pos)
+}
+
+func (f *recordingFile) WriteVAt(bufs [][]byte, pos int64) (int, error) {
+	n, err := f.File.WriteVAt(bufs, pos)
+	f.note("write", pos, int64(n))
+	return n, err
+}
+
+func (f *recordingFile) StartSync(pos, n int64) error {
+	f.note("start", pos, n)
+	return nil
+}
+
+func (f *recordingFile) Datasync() error {
+	f.calls = append(f.calls, "sync")
+	return f.File.Datasync()
+}
+
+func TestWriteOnce_StartsEarly(t *testing.T) {
+	for _, c := range []struct {
+		from, to int64 // in KiB
+		want     string
+	}{
+		{0, 256, "write 0-256, sync"},
+		{100, 400, "write 100-256, write 256-400, sync"},
+		{0, 512, "write 0-256, start 0-256, write 256-512, sync"},
+		{100, 600, "write 100-256, start 100-256, write 256-512, start 256-512, write 512-600, sync"},
+	} {
+		file := &recordingFile{File: openFile(t, vfs.NewMem(), "segment")}
+		buffer := New(file, identity(1))
+		fill(t, buffer, NewPool(8<<20), 1<<20, 4<<10)
+		must(t, buffer.WriteOnce(c.from<<10))
+		file.calls = nil
+		must(t, buffer.WriteOnce(c.to<<10))
+		if got := strings.Join(file.calls, ", "); got != c.want {
+			t.Errorf("from %d to %d KiB: %s, want %s", c.from, c.to, got, c.want)
 		}
 	}
 }
