@@ -26,11 +26,6 @@ type DraftRecord struct {
 	Headers    []RecordHeader
 }
 
-// size returns the size of the record without its length.
-func (r *DraftRecord) size(baseTimestamp int64, index int) int {
-	return bodySize(r.Timestamp-baseTimestamp, index) + fieldSize(r.Key) + fieldSize(r.Value) + headersSize(r.Headers)
-}
-
 // Build appends the batch to dst. It returns the same as Builder.Finish.
 func (d *Draft) Build(dst []byte) ([]byte, error) {
 	var w Builder
@@ -62,12 +57,14 @@ func (r *Rules) Measure(d *Draft, h *Header) bool {
 		if r.refusesKey(record.Key == nil) {
 			return false
 		}
-		size := briefSize(at-base, i, len(record.Key), len(record.Value), len(record.Headers))
-		if size == 0 {
-			size = record.size(base, i)
-			size += varlongSize(int64(size))
+		greatest = max(greatest, at)
+		if len(record.Headers) == 0 && isBrief(at-base, i, len(record.Key), len(record.Value)) {
+			_, size := briefSize(i, len(record.Key), len(record.Value))
+			total += int64(size)
+		} else {
+			size := recordSize(zigzag(at-base), i, len(record.Key), len(record.Value)) + headersSize(record.Headers)
+			total += int64(fieldSize(size))
 		}
-		greatest, total = max(greatest, at), total+int64(size)
 	}
 	if total > int64(min(r.sizeMax(), math.MaxInt32)) {
 		return false
@@ -77,38 +74,20 @@ func (r *Rules) Measure(d *Draft, h *Header) bool {
 	return r.checkHeader(h) == nil
 }
 
-// fusedMin is the size from which a value is checksummed while it is copied. For shorter ones the
-// additional calls cost more than the second pass.
-const fusedMin = 96
-
 // Encode writes the batch into the first h.Size bytes of dst, and sets h.CRC. h is from
 // Rules.Measure, and d must not have changed since. The caller may have changed base offset, leader
 // epoch, maximum timestamp and timestamp type in h.
 func (d *Draft) Encode(dst []byte, h *Header) {
 	dst = dst[:h.Size]
 	putFields((*[HeaderSize]byte)(dst), h, h.Size)
-	crc, summed, pos := uint32(0), posAttributes, HeaderSize
+	e := encoder{b: dst[:HeaderSize:h.Size], summed: posAttributes}
 	for i := range d.Records {
 		r := &d.Records[i]
-		delta := r.Timestamp - h.BaseTimestamp
-		brief := briefSize(delta, i, len(r.Key), len(r.Value), len(r.Headers))
-		if brief != 0 {
-			pos += putBrief(dst[pos:pos+brief], delta, i, r.Key, lengthOf(r.Value))
-		} else {
-			pos = putStart(dst, pos, r.size(h.BaseTimestamp, i), delta, i, r.Key, r.Value)
-		}
-		if len(r.Value) < fusedMin {
-			copy(dst[pos:], r.Value)
-		} else {
-			crc = crc32c.Copy(crc32c.Update(crc, dst[summed:pos]), dst[pos:], r.Value)
-			summed = pos + len(r.Value)
-		}
-		if pos += len(r.Value); brief != 0 {
-			pos++
-		} else {
-			pos = putHeaders(dst, pos, r.Headers)
-		}
+		e.add(r.Timestamp, r.Key, r.Value, r.Headers)
 	}
-	h.CRC = crc32c.Update(crc, dst[summed:])
+	if len(e.b) != h.Size {
+		panic("batch: a Draft has changed between Rules.Measure and Encode")
+	}
+	h.CRC = crc32c.Update(e.crc, dst[e.summed:])
 	binary.BigEndian.PutUint32(dst[posCRC:], h.CRC)
 }

@@ -9,21 +9,25 @@ import (
 
 // plainRecords encodes records with the varints of the standard library.
 func plainRecords(records []DraftRecord) (all []byte) {
+	for i, r := range records {
+		all = appendPlainRecord(all, r, records[0].Timestamp, i)
+	}
+	return all
+}
+
+func appendPlainRecord(dst []byte, r DraftRecord, baseTimestamp int64, index int) []byte {
 	field := func(b, content []byte) []byte {
 		if content == nil {
 			return binary.AppendVarint(b, -1)
 		}
 		return append(binary.AppendVarint(b, int64(len(content))), content...)
 	}
-	for i, r := range records {
-		b := binary.AppendVarint(binary.AppendVarint([]byte{0}, r.Timestamp-records[0].Timestamp), int64(i))
-		b = binary.AppendVarint(field(field(b, r.Key), r.Value), int64(len(r.Headers)))
-		for _, h := range r.Headers {
-			b = field(field(b, append([]byte{}, h.Key...)), h.Value)
-		}
-		all = append(binary.AppendVarint(all, int64(len(b))), b...)
+	b := binary.AppendVarint(binary.AppendVarint([]byte{0}, r.Timestamp-baseTimestamp), int64(index))
+	b = binary.AppendVarint(field(field(b, r.Key), r.Value), int64(len(r.Headers)))
+	for _, h := range r.Headers {
+		b = field(field(b, append([]byte{}, h.Key...)), h.Value)
 	}
-	return all
+	return append(binary.AppendVarint(dst, int64(len(b))), b...)
 }
 
 // Sizes are around those at which a varint gets longer, or the encoder takes another path.
@@ -64,5 +68,25 @@ func TestDraft_SameBytesAsPlainEncoder(t *testing.T) {
 		if d.Encode(dirty, &h); !bytes.Equal(dirty, built) || h != Batch(built).Header() {
 			t.Fatalf("encoded as %+v, built as %+v", h, Batch(built).Header())
 		}
+	}
+}
+
+// A draft that has changed since Measure must not become a damaged batch with a valid checksum.
+func TestDraft_ChangedAfterMeasure(t *testing.T) {
+	for _, value := range []string{"less", "much more"} {
+		d := Draft{BuilderOptions: Plain, Records: []DraftRecord{{Timestamp: 1, Value: []byte("value")}}}
+		var h Header
+		if !new(Rules).Measure(&d, &h) {
+			t.Fatal("the draft was refused")
+		}
+		d.Records[0].Value = []byte(value)
+		func() {
+			defer func() {
+				if recover() == nil {
+					t.Errorf("%q was encoded", value)
+				}
+			}()
+			d.Encode(make([]byte, 1000), &h)
+		}()
 	}
 }

@@ -1,77 +1,141 @@
 package batch
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+	"slices"
 
-// The encoder of Builder and Draft. A record is measured first, and then written by position:
+	"github.com/oncelog/oncelog/internal/basics/crc32c"
+)
+
+// encoder appends records to a buffer, for Builder and for Draft. A record is measured first, and then written by position:
 //
 //	length | attributes | timestamp delta | offset delta | key | value | header count | headers
 //
-// The length counts the bytes after it. The value is copied by the caller, between putStart and
-// putHeaders.
+// The length counts the bytes after it. A record counts only once it is complete, because its key or value may be mapped
+// bytes that fault, and the encoder may be used again afterwards.
+type encoder struct {
+	b             []byte
+	count         int
+	baseTimestamp int64
+	maxTimestamp  int64
+	err           error // of the first record that is not valid
 
-// bodySize returns the size of the attributes and the two deltas of a record.
-func bodySize(timestampDelta int64, index int) int {
-	return 1 + varlongSize(timestampDelta) + varlongSize(int64(index))
+	// If summed is not 0, crc is the checksum of the batch up to that position of b.
+	summed int
+	crc    uint32
 }
 
-// fieldSize returns the size of a key or value with its length.
-func fieldSize(b []byte) int {
-	if len(b) < 0x40 {
-		return 1 + len(b)
+// fusedMin is the size from which a value is checksummed while it is copied. For shorter ones the
+// additional calls cost more than the second pass.
+const fusedMin = 96
+
+// addAny appends any record with the next offset. The caller has set e.baseTimestamp.
+func (e *encoder) addAny(timestamp int64, key, value []byte, headers []RecordHeader) {
+	delta := zigzag(timestamp - e.baseTimestamp)
+	size := recordSize(delta, e.count, len(key), len(value))
+	if len(headers) > 0 {
+		size += headersSize(headers)
 	}
-	return varlongSize(int64(len(b))) + len(b)
-}
-
-// headersSize returns the number of bytes that putHeaders writes.
-func headersSize(headers []RecordHeader) int {
+	if timestamp < None {
+		e.fail(fmt.Errorf("record %d with timestamp %d: %w", e.count, timestamp, ErrInvalidTimestamp))
+	}
+	if size > math.MaxInt32 || e.count == math.MaxInt32 {
+		e.fail(fmt.Errorf("record %d of %d bytes: %w", e.count, size, ErrTooLarge))
+		return
+	}
+	total := fieldSize(size)
+	if total > cap(e.b)-len(e.b) {
+		e.b = slices.Grow(e.b, total)
+	}
+	b := e.b[:len(e.b)+total]
+	pos := putNumber(b, len(e.b), zigzagLength(size))
+	b[pos] = 0 // attributes
+	pos = putNumber(b, pos+1, delta)
+	pos = putNumber(b, pos, zigzagLength(e.count))
+	pos = putNumber(b, pos, nullableLength(key))
+	if len(key) > 0 {
+		copy(b[pos:][:len(key)], key)
+		pos += len(key)
+	}
+	pos = putNumber(b, pos, nullableLength(value))
 	if len(headers) == 0 {
-		return 1
+		b[len(b)-1] = 0
+	} else {
+		putHeaders(b[pos+len(value):], headers)
 	}
-	return someHeadersSize(headers)
+	if e.sums(value) {
+		e.copyAndSum(pos, value)
+	} else {
+		copy(b[pos:][:len(value)], value)
+	}
+	e.complete(len(b), timestamp)
 }
 
-func someHeadersSize(headers []RecordHeader) int {
-	size := varlongSize(int64(len(headers)))
+// complete counts the record that ends at a position.
+func (e *encoder) complete(end int, timestamp int64) {
+	e.b = e.b[:end]
+	e.count++
+	e.maxTimestamp = max(e.maxTimestamp, timestamp)
+}
+
+// fail keeps the first error.
+func (e *encoder) fail(err error) {
+	if e.err == nil {
+		e.err = err
+	}
+}
+
+// sums reports whether a value must be written with copyAndSum.
+func (e *encoder) sums(value []byte) bool { return e.summed != 0 && len(value) >= fusedMin }
+
+// copyAndSum writes a value at e.b[pos:], and continues the checksum up to its end.
+func (e *encoder) copyAndSum(pos int, value []byte) {
+	end := pos + len(value)
+	crc := crc32c.Update(e.crc, e.b[e.summed:pos])
+	e.crc = crc32c.Copy(crc, e.b[pos:end], value)
+	e.summed = end
+}
+
+// recordSize returns the size of a record after its length, if it has no headers.
+func recordSize(timestampDelta uint64, index, keySize, valueSize int) int {
+	size := 2 + keySize + valueSize // with the attributes and the header count
+	size += numberSize(timestampDelta) + numberSize(zigzagLength(index))
+	return size + numberSize(zigzagLength(keySize)) + numberSize(zigzagLength(valueSize))
+}
+
+// fieldSize returns the size of a record, key or value of n bytes with its length.
+func fieldSize(n int) int { return numberSize(zigzagLength(n)) + n }
+
+// headersSize returns how many bytes headers add to recordSize.
+func headersSize(headers []RecordHeader) int {
+	size := numberSize(zigzagLength(len(headers))) - 1
 	for i := range headers {
 		h := &headers[i]
-		size += varlongSize(int64(len(h.Key))) + len(h.Key) + fieldSize(h.Value)
+		size += fieldSize(len(h.Key)) + fieldSize(len(h.Value))
 	}
 	return size
 }
 
-// lengthOf returns the length that precedes a key or value: −1 for null.
-func lengthOf(b []byte) int64 {
+// nullableLength returns the zig-zag form of the length that precedes a key or value, which is −1 for null.
+func nullableLength(b []byte) uint64 {
 	if b == nil {
-		return -1
+		return 1
 	}
-	return int64(len(b))
+	return zigzagLength(len(b))
 }
 
-// putStart writes a record at b[pos:] up to the bytes of its value, and returns their position.
-func putStart(b []byte, pos, size int, timestampDelta int64, index int, key, value []byte) int {
-	length := lengthOf(value)
-	pos = putVarlong(b, pos, int64(size))
-	b[pos] = 0 // attributes
-	pos = putVarlong(b, pos+1, timestampDelta)
-	pos = putVarlong(b, pos, int64(index))
-	pos = putVarlong(b, pos, lengthOf(key))
-	if len(key) > 0 {
-		pos += copy(b[pos:], key)
-	}
-	return putVarlong(b, pos, length)
-}
-
-// putHeaders writes the end of a record at b[pos:], and returns the position after it.
-func putHeaders(b []byte, pos int, headers []RecordHeader) int {
-	pos = putVarlong(b, pos, int64(len(headers)))
+// putHeaders writes the count of the headers and the headers at the start of b.
+func putHeaders(b []byte, headers []RecordHeader) {
+	pos := putNumber(b, 0, zigzagLength(len(headers)))
 	for i := range headers {
 		h := &headers[i]
-		pos = putVarlong(b, pos, int64(len(h.Key)))
+		pos = putNumber(b, pos, zigzagLength(len(h.Key)))
 		pos += copy(b[pos:], h.Key)
-		pos = putVarlong(b, pos, lengthOf(h.Value))
+		pos = putNumber(b, pos, nullableLength(h.Value))
 		pos += copy(b[pos:], h.Value)
 	}
-	return pos
 }
 
 // putHeader writes the header of b, whose records are already in place. It computes size
@@ -96,61 +160,3 @@ func putFields(b *[HeaderSize]byte, h *Header, size int) {
 	binary.BigEndian.PutUint32(b[posBaseSequence:], uint32(h.BaseSequence))
 	binary.BigEndian.PutUint32(b[posRecordCount:], uint32(h.RecordCount))
 }
-
-// A brief record has no headers, a timestamp delta and a key length of one byte, and other numbers of
-// one or two. Most records are brief, and they are encoded without a loop.
-
-// briefSize returns the size of a record with its length, or 0 if it is not brief.
-func briefSize(timestampDelta int64, index, keySize, valueSize, headers int) int {
-	if uint64(timestampDelta)|uint64(index>>7|keySize|valueSize>>6) >= 0x40 || headers != 0 {
-		return 0
-	}
-	size := 6 + keySize + valueSize
-	if index >= 0x40 {
-		size++
-	}
-	if valueSize >= 0x40 {
-		size++
-	}
-	if size >= 0x40 {
-		size++
-	}
-	return size + 1
-}
-
-// putBrief writes a brief record, which fills b, except for the bytes of its value. It returns their
-// position.
-func putBrief(b []byte, timestampDelta int64, index int, key []byte, valueLength int64) int {
-	pos := 1
-	if len(b) <= 0x40 {
-		b[0] = byte(len(b)-1) << 1
-	} else {
-		binary.LittleEndian.PutUint16(b, twoBytes(len(b)-2))
-		pos = 2
-	}
-	keyLength := uint32(len(key)) << 1
-	if key == nil {
-		keyLength = 1
-	}
-	if start := uint32(timestampDelta) << 9; index < 0x40 { // after the attributes, which are 0
-		binary.LittleEndian.PutUint32(b[pos:], start|uint32(index)<<17|keyLength<<24)
-		pos += 4
-	} else {
-		binary.LittleEndian.PutUint32(b[pos:], start|uint32(twoBytes(index))<<16)
-		b[pos+4] = byte(keyLength)
-		pos += 5
-	}
-	if len(key) > 0 {
-		pos += copy(b[pos:], key)
-	}
-	b[len(b)-1] = 0 // headers
-	if valueLength < 0x40 {
-		b[pos] = byte(valueLength<<1 ^ valueLength>>63)
-		return pos + 1
-	}
-	binary.LittleEndian.PutUint16(b[pos:], twoBytes(int(valueLength)))
-	return pos + 2
-}
-
-// twoBytes returns the varint of a number from 64 to 8191, as a little-endian word.
-func twoBytes(n int) uint16 { return uint16(n<<1&0x7f | 0x80 | n>>6<<8) }

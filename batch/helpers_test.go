@@ -114,5 +114,5 @@ func raw(h Header, records []byte) Batch {
 
 func appendVarlong(dst []byte, v int64) []byte {
 	var b [varlongMax]byte
-	return append(dst, b[:putVarlong(b[:], 0, v)]...)
+	return append(dst, b[:putNumber(b[:], 0, zigzag(v))]...)
 }

@@ -28,8 +28,9 @@ type Records struct {
 	count                                   int
 	appendTime                              bool
 
-	pos    int
+	pos    uint
 	index  int // of the record that Next returns next
+	stop   int // index from which Next takes its slow path: count, or 0 after an error and while b is in a file
 	record Record
 	err    error
 }
@@ -47,6 +48,7 @@ func (r *Records) Reset(b Batch) {
 	r.b = b[HeaderSize:]
 	r.baseOffset, r.baseTimestamp, r.maxTimestamp = b.BaseOffset(), b.BaseTimestamp(), b.MaxTimestamp()
 	r.count, r.appendTime = int(b.RecordCount()), b.Timestamps() == LogAppendTime
+	r.stop = r.count
 	if r.count < 0 {
 		r.fail("record count is negative", ErrInvalidRecord)
 		return
@@ -62,6 +64,7 @@ func (r *Records) Reset(b Batch) {
 		}
 		if r.buffer.isInFile() {
 			r.source = b
+			r.stop = 0
 		}
 	}
 }
@@ -69,36 +72,85 @@ func (r *Records) Reset(b Batch) {
 // Next advances to the next record and reports whether there is one. It returns false
 // after the last record and at the first invalid one; Err distinguishes the two.
 func (r *Records) Next() bool {
+	// This is the only decoder of records, and validation uses it too. It stores each field as soon as it is known, and
+	// makes no call for a usual record, because the processor has too few registers to keep the fields. That is also why
+	// the key and the value share no function, which the compiler would not inline.
+	if r.index >= r.stop {
+		return r.nextSlowly()
+	}
+	e := &r.record
+	length, pos := number(r.b, r.pos, varint)
+	end := pos + uint(length/2)
+	if isNegative(length) || length == 0 || end > uint(len(r.b)) {
+		return r.refuse(pastEnd(r.b, pos, reasonLength))
+	}
+	b := r.b[:end:end] // Nothing below can read past the record.
+	e.Size = int(end - r.pos)
+	pos++ // The attributes are unused.
+
+	delta, pos := number(b, pos, varlong)
+	e.TimestampDelta = signed(delta)
+	e.Timestamp = r.timestampOf(e.TimestampDelta)
+
+	delta, pos = number(b, pos, varint)
+	e.OffsetDelta = int32(signed(delta))
+	e.Offset = r.baseOffset + signed(delta)
+
+	length, pos = number(b, pos, varint)
+	if isNegative(length) {
+		if e.Key != nil { // That is cheaper than a store of a pointer.
+			e.Key = nil
+		}
+	} else {
+		next := pos + uint(length/2)
+		if next > end {
+			return r.refuse(pastEnd(b, pos, reasonKey))
+		}
+		e.Key = b[pos:next:next]
+		pos = next
+	}
+
+	length, pos = number(b, pos, varint)
+	if isNegative(length) {
+		e.Value = nil
+	} else {
+		next := pos + uint(length/2)
+		if next > end {
+			return r.refuse(pastEnd(b, pos, reasonValue))
+		}
+		e.Value = b[pos:next:next]
+		pos = next
+	}
+
+	if pos+1 == end && b[pos] == 0 {
+		if e.Headers.n > 0 {
+			e.Headers = Headers{}
+		}
+	} else if reason := e.Headers.decode(b, pos); reason != "" {
+		return r.refuse(reason)
+	}
+	r.pos = end
+	r.index++
+	return true
+}
+
+// nextSlowly is Next after an error, after the last record, and for records in a temporary file.
+func (r *Records) nextSlowly() bool {
 	if r.err != nil {
 		return false
 	}
 	if r.source != nil {
 		return r.nextInFile()
 	}
-	if r.index >= r.count {
-		if r.pos != len(r.b) {
-			r.fail("bytes left over behind the last record", ErrInvalidRecord)
-		}
-		return false
+	r.checkEnd()
+	return false
+}
+
+// checkEnd sets the error if bytes follow the last record.
+func (r *Records) checkEnd() {
+	if r.pos != uint(len(r.b)) {
+		r.refuse("bytes left over behind the last record")
 	}
-	var l layout
-	if reason := l.scan(r.b, r.pos); reason != "" {
-		r.fail(reason, ErrInvalidRecord)
-		return false
-	}
-	// This runs for every record that is read, so it stores each field once and makes no further call.
-	b, e := r.b, &r.record
-	e.OffsetDelta = l.offsetDelta
-	e.Offset = r.baseOffset + int64(l.offsetDelta)
-	e.TimestampDelta = l.timestampDelta
-	e.Timestamp = r.timestampOf(l.timestampDelta)
-	e.Size = l.end - r.pos
-	e.Key = nullable(b, l.keyStart, l.keyEnd)
-	e.Value = nullable(b, l.valueStart, l.valueEnd)
-	e.Headers = Headers{n: l.headers, b: b[l.headersStart:l.end]}
-	r.pos = l.end
-	r.index++
-	return true
 }
 
 // nextInFile is Next for records in a temporary file. If the file fails, the iteration continues in memory, because
@@ -106,11 +158,14 @@ func (r *Records) Next() bool {
 func (r *Records) nextInFile() (more bool) {
 	source, pos, index := r.source, r.pos, r.index
 	r.source = nil
+	r.stop = r.count
 	if failed := r.buffer.loan.Guard(func() { more = r.Next() }); failed == nil {
 		r.source = source
+		r.stop = 0
 		return more
 	}
 	r.pos, r.index, r.err = pos, index, nil
+	r.stop = r.count
 	var err error
 	r.b, err = r.buffer.again(source[HeaderSize:], source.Codec())
 	if err != nil {
@@ -125,14 +180,6 @@ func (r *Records) timestampOf(delta int64) int64 {
 		return r.maxTimestamp
 	}
 	return r.baseTimestamp + delta
-}
-
-// nullable returns the bytes of b from start to end, or nil if start is negative.
-func nullable(b []byte, start, end int) []byte {
-	if start < 0 {
-		return nil
-	}
-	return b[start:end:end]
 }
 
 // Record returns the current record. The struct is valid until the next call of Next; the
@@ -152,6 +199,15 @@ func (r *Records) Close() {
 	*r = Records{Limit: r.Limit}
 }
 
+// refuse ends the iteration at an invalid record, and returns false.
+//
+//go:noinline
+func (r *Records) refuse(reason string) bool {
+	r.fail(reason, ErrInvalidRecord)
+	return false
+}
+
 func (r *Records) fail(reason string, err error) {
-	r.err = &RecordError{Index: r.index, Pos: r.pos, Reason: reason, Err: err}
+	r.err = &RecordError{Index: r.index, Pos: int(r.pos), Reason: reason, Err: err}
+	r.stop = 0
 }

@@ -49,17 +49,11 @@ func (h Headers) CloneTo(buf []byte) (Headers, []byte) {
 // their record.
 func (h Headers) All() iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
-		pos := 0
-		var size int32
+		var pos uint
 		for range h.n {
-			size, pos = varint(h.b, pos)
-			key := h.b[pos : pos+int(size) : pos+int(size)]
-			pos += int(size)
-			var value []byte
-			if size, pos = varint(h.b, pos); size >= 0 {
-				value = h.b[pos : pos+int(size) : pos+int(size)]
-				pos += int(size)
-			}
+			var key, value []byte
+			key, pos = checkedField(h.b, pos)
+			value, pos = checkedField(h.b, pos)
 			if !yield(key, value) {
 				return
 			}
@@ -76,18 +70,17 @@ func (h Headers) Append(dst []RecordHeader) []RecordHeader {
 	return dst
 }
 
-// layout has the positions of the parts of one encoded record. A start of −1 means null.
-type layout struct {
-	end                  int // position of the next record
-	timestampDelta       int64
-	offsetDelta          int32
-	keyStart, keyEnd     int
-	valueStart, valueEnd int
-	headers              int // number
-	headersStart         int
+// checkedField returns the key or value of a header at b[pos:], which decode has accepted, and the position after it.
+func checkedField(b []byte, pos uint) (field []byte, next uint) {
+	length, pos := number(b, pos, varint)
+	if isNegative(length) {
+		return nil, pos
+	}
+	next = pos + uint(length/2)
+	return b[pos:next:next], next
 }
 
-// Reasons for refusing a record. They are constants, so that scan allocates nothing.
+// Reasons for refusing a record. They are constants, so that Next allocates nothing.
 const (
 	reasonLength      = "length leads past the end of the records"
 	reasonVarint      = "number is cut off or too long"
@@ -99,115 +92,44 @@ const (
 	reasonLeftover    = "bytes left over behind the last header"
 )
 
-// scan checks the structure of the record at b[pos:] and fills in l. It returns "" or the
-// reason for refusing the record. Validation and iteration share it, and the package
-// spends most of its time here. That is why short numbers are decoded inline.
-func (l *layout) scan(b []byte, pos int) string {
-	size, ok := short(b, pos)
-	if ok {
-		pos++
-	} else if size, ok = double(b, pos); ok {
-		pos += 2
-	} else if size, pos = varint(b, pos); pos < 0 {
-		return reasonVarint
+// decode sets h to the headers at b[pos:], which begin with their count and must fill b. It returns "" or the reason for
+// refusing them.
+func (h *Headers) decode(b []byte, pos uint) string {
+	end := uint(len(b))
+	count, pos := number(b, pos, varint)
+	if isNegative(count) || pos+uint(count/2) > end {
+		return pastEnd(b, pos, reasonHeaderCount)
 	}
-	if size < 1 || int(size) > len(b)-pos {
-		return reasonLength
-	}
-	l.end = pos + int(size)
-	b = b[:l.end]                                             // nothing below reads past the record
-	if pos+4 <= len(b) && b[pos+1]|b[pos+2]|b[pos+3] < 0x80 { // after the attributes, which are unused
-		l.timestampDelta, l.offsetDelta, size = int64(unzig(b[pos+1])), unzig(b[pos+2]), unzig(b[pos+3])
-		pos += 4
-	} else if pos+5 <= len(b) && b[pos+1]|b[pos+3]|b[pos+4] < 0x80 { // From the 65th record on, the offset delta has two bytes.
-		delta := int32(b[pos+2]&0x7f) | int32(b[pos+3])<<7
-		l.timestampDelta, l.offsetDelta, size = int64(unzig(b[pos+1])), delta>>1^-(delta&1), unzig(b[pos+4])
-		pos += 5
-	} else if size, pos = l.scanDeltas(b, pos+1); pos < 0 {
-		return reasonVarint
-	}
-	if l.keyStart = -1; size >= 0 {
-		if int(size) > len(b)-pos {
-			return reasonKey
-		}
-		l.keyStart = pos
-		pos += int(size)
-		l.keyEnd = pos
-	}
-	if size, ok = short(b, pos); ok {
-		pos++
-	} else if size, ok = double(b, pos); ok {
-		pos += 2
-	} else if size, pos = varint(b, pos); pos < 0 {
-		return reasonVarint
-	}
-	if l.valueStart = -1; size >= 0 {
-		if int(size) > len(b)-pos {
-			return reasonValue
-		}
-		l.valueStart = pos
-		pos += int(size)
-		l.valueEnd = pos
-	}
-	if pos+1 == len(b) && b[pos] == 0 {
-		l.headers, l.headersStart = 0, len(b)
-		return ""
-	}
-	if size, pos = varint(b, pos); pos < 0 {
-		return reasonVarint
-	}
-	l.headers, l.headersStart = int(size), pos
-	return scanHeaders(b, pos, int(size))
-}
-
-// scanDeltas scans the two deltas at b[pos:], and returns the length of the key as varint does.
-func (l *layout) scanDeltas(b []byte, pos int) (keySize int32, next int) {
-	if delta, ok := short(b, pos); ok {
-		l.timestampDelta, pos = int64(delta), pos+1
-	} else if l.timestampDelta, pos = varlong(b, pos); pos < 0 {
-		return 0, -1
-	}
-	if delta, ok := short(b, pos); ok {
-		l.offsetDelta, pos = delta, pos+1
-	} else if delta, ok = double(b, pos); ok {
-		l.offsetDelta, pos = delta, pos+2
-	} else if l.offsetDelta, pos = varint(b, pos); pos < 0 {
-		return 0, -1
-	}
-	if size, ok := short(b, pos); ok {
-		return size, pos + 1
-	}
-	return varint(b, pos)
-}
-
-// scanHeaders checks n headers that must fill b[pos:].
-func scanHeaders(b []byte, pos, n int) string {
-	if n < 0 || n > len(b)-pos {
-		return reasonHeaderCount
-	}
-	var size int32
-	for range n {
-		if size, pos = varint(b, pos); pos < 0 {
-			return reasonVarint
-		}
-		if size < 0 {
+	h.n = int(count / 2)
+	h.b = b[pos:]
+	var length uint64
+	for range h.n {
+		length, pos = number(b, pos, varint)
+		if isNegative(length) {
 			return reasonHeaderKey
 		}
-		if int(size) > len(b)-pos {
-			return reasonHeader
+		if pos+uint(length/2) > end {
+			return pastEnd(b, pos, reasonHeader)
 		}
-		if size, pos = varint(b, pos+int(size)); pos < 0 {
-			return reasonVarint
+		length, pos = number(b, pos+uint(length/2), varint)
+		if isNegative(length) {
+			continue
 		}
-		if size > 0 {
-			if int(size) > len(b)-pos {
-				return reasonHeader
-			}
-			pos += int(size)
+		if pos+uint(length/2) > end {
+			return pastEnd(b, pos, reasonHeader)
 		}
+		pos += uint(length / 2)
 	}
-	if pos != len(b) {
+	if pos != end {
 		return reasonLeftover
 	}
 	return ""
+}
+
+// pastEnd returns the reason for refusing a field at b[pos:]. That is reason, unless an earlier number was refused.
+func pastEnd(b []byte, pos uint, reason string) string {
+	if pos > uint(len(b)) {
+		return reasonVarint
+	}
+	return reason
 }

@@ -176,32 +176,35 @@ func (r *Rules) walk(h *Header, records []byte) (Validated, error) {
 		return Validated{}, invalid(posRecordCount, "record count %d in %d bytes", count, len(records))
 	}
 	var w walker
+	w.b = records
+	w.count = count
+	w.stop = count
+	w.baseTimestamp = h.BaseTimestamp
 	w.low, w.high = r.window()
 	v := Validated{MaxTimestamp: None, OffsetOfMax: None}
-	for l := &w.layout; w.index < count; w.index++ {
-		w.pos = l.end
-		if reason := l.scan(records, l.end); reason != "" {
-			return Validated{}, &RecordError{Index: w.index, Pos: w.pos, Reason: reason, Err: ErrInvalidRecord}
+	for e := &w.record; w.index < count; {
+		if !w.Next() {
+			return Validated{}, w.err
 		}
-		if l.offsetDelta != w.expected || l.offsetDelta > h.LastOffsetDelta {
+		if e.OffsetDelta != w.expected || e.OffsetDelta > h.LastOffsetDelta {
 			w.otherOffset(r, h)
 		}
 		w.expected++
-		timestamp := h.BaseTimestamp + l.timestampDelta
-		if timestamp < w.low || timestamp > w.high || (timestamp < h.BaseTimestamp) != (l.timestampDelta < 0) {
-			if r.refusesTime(timestamp, h.BaseTimestamp, l.timestampDelta) {
-				w.bad.add(w.index, w.pos, ErrInvalidTimestamp, "timestamp %d", timestamp)
+		if e.Timestamp < w.low || e.Timestamp > w.high || (e.Timestamp < h.BaseTimestamp) != (e.TimestampDelta < 0) {
+			if r.refusesTime(e.Timestamp, h.BaseTimestamp, e.TimestampDelta) {
+				w.noteBad(ErrInvalidTimestamp, "timestamp %d", e.Timestamp)
 			}
 		}
-		if timestamp > v.MaxTimestamp {
-			v.MaxTimestamp, v.OffsetOfMax = timestamp, int64(l.offsetDelta)
+		if e.Timestamp > v.MaxTimestamp {
+			v.MaxTimestamp, v.OffsetOfMax = e.Timestamp, int64(e.OffsetDelta)
 		}
-		if r.refusesKey(l.keyStart < 0) {
-			w.bad.add(w.index, w.pos, ErrInvalidRecord, "null key in a compacted topic")
+		if r.refusesKey(e.Key == nil) {
+			w.noteBad(ErrInvalidRecord, "null key in a compacted topic")
 		}
 	}
-	if w.end != len(records) {
-		return Validated{}, &RecordError{Index: count, Pos: w.end, Reason: "bytes left over behind the last record", Err: ErrInvalidRecord}
+	w.checkEnd()
+	if w.err != nil {
+		return Validated{}, w.err
 	}
 	if w.bad.count > 0 {
 		return Validated{}, w.bad.err()
@@ -212,21 +215,26 @@ func (r *Rules) walk(h *Header, records []byte) (Validated, error) {
 // walker is the state of walk. In one struct it stays in memory, and is not saved and loaded again
 // around each call.
 type walker struct {
-	layout
-	index, pos int   // of the record
-	expected   int32 // its offset delta
-	low, high  int64 // see window
-	bad        badRecords
+	Records
+	expected  int32 // offset delta of the record
+	low, high int64 // see window
+	bad       badRecords
+}
+
+// noteBad records that the current record breaks a rule.
+func (w *walker) noteBad(err error, reason string, value ...int64) {
+	w.bad.add(w.index-1, int(w.pos)-w.record.Size, err, reason, value...)
 }
 
 // otherOffset handles a record whose offset delta is not the next one. Only the offsets of a
 // coordinator may have gaps.
 func (w *walker) otherOffset(r *Rules, h *Header) {
-	if !r.Coordinator || w.offsetDelta < w.expected || w.offsetDelta > h.LastOffsetDelta {
-		w.bad.add(w.index, w.pos, ErrInvalidRecord, "offset delta %d", int64(w.offsetDelta))
+	delta := w.record.OffsetDelta
+	if !r.Coordinator || delta < w.expected || delta > h.LastOffsetDelta {
+		w.noteBad(ErrInvalidRecord, "offset delta %d", int64(delta))
 	}
 	if r.Coordinator {
-		w.expected = max(w.expected, min(w.offsetDelta, h.LastOffsetDelta))
+		w.expected = max(w.expected, min(delta, h.LastOffsetDelta))
 	}
 }
 

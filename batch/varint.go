@@ -1,79 +1,73 @@
 package batch
 
-// Zig-zag varints. Like Kafka's, the decoders accept an encoding that is longer than
-// necessary, and drop bits that do not fit in the last byte. They refuse only an encoding
-// that continues after 5 bytes (10 for 64 bits) or past the end of b. The returned
-// position is −1 then.
+// A varint is a number in zig-zag form, written in groups of 7 bits. Zig-zag form has the sign in its lowest bit, so a
+// length is null if that bit is set, and otherwise is half of the number.
+//
+// Like Kafka's, the decoders accept an encoding that is longer than necessary, and drop bits that do not fit in the last
+// byte. They refuse only an encoding that continues after 5 bytes (10 for 64 bits) or past the end of b. They then return
+// 0 and a position beyond the end of b, where the next call fails too. So a caller need not check each number.
 
 const (
 	varintMax  = 5  // bytes of a varint
 	varlongMax = 10 // bytes of a varlong
 )
 
-// short decodes the one-byte number at b[pos:]. Nearly all fields are one byte long.
-// Unlike varint, short is small enough to be inlined.
-func short(b []byte, pos int) (v int32, ok bool) {
-	if uint(pos) < uint(len(b)) && b[pos] < 0x80 {
-		return unzig(b[pos]), true
-	}
-	return 0, false
-}
+// zigzag returns the zig-zag form of v.
+func zigzag(v int64) uint64 { return uint64(v<<1 ^ v>>63) }
 
-// unzig returns the number that is encoded as one byte.
-func unzig(c byte) int32 { return int32(c>>1) ^ -int32(c&1) }
+// zigzagLength is zigzag for a number that is not negative.
+func zigzagLength(n int) uint64 { return 2 * uint64(n) }
 
-// double decodes the two-byte number at b[pos:], after short has failed there. Two bytes hold
-// lengths from 64 to 8191. It is inlined too.
-func double(b []byte, pos int) (v int32, ok bool) {
-	if uint(pos+1) < uint(len(b)) && b[pos+1] < 0x80 {
-		u := int32(b[pos]&0x7f) | int32(b[pos+1])<<7
-		return u>>1 ^ -(u & 1), true
-	}
-	return 0, false
-}
+// signed returns the number whose zig-zag form is u.
+func signed(u uint64) int64 { return int64(u>>1) ^ -int64(u&1) }
 
-// varint decodes the 32-bit number at b[pos:].
-func varint(b []byte, pos int) (v int32, next int) {
-	if v, ok := short(b, pos); ok {
-		return v, pos + 1
-	}
-	if v, ok := double(b, pos); ok {
-		return v, pos + 2
-	}
-	var u uint32
-	for i := range varintMax {
-		if pos+i >= len(b) {
-			break
+// isNegative reports whether u is the zig-zag form of a negative number.
+func isNegative(u uint64) bool { return u&1 != 0 }
+
+// number returns the zig-zag form of the number at b[pos:], and the position after it. Nearly all numbers have one or two
+// bytes, and it leaves the others to decode, which is varint or varlong. The compiler inlines it only because decode is
+// a parameter.
+func number(b []byte, pos uint, decode func([]byte, uint) (uint64, uint)) (u uint64, next uint) {
+	if pos < uint(len(b)) {
+		u = uint64(b[pos])
+		next = pos + 1
+		if u < 0x80 {
+			return
 		}
-		c := b[pos+i]
-		u |= uint32(c&0x7f) << (7 * i)
+		if next < uint(len(b)) && b[next] < 0x80 {
+			return u - 0x80 + uint64(b[next])<<7, pos + 2
+		}
+	}
+	u, next = decode(b, pos)
+	return
+}
+
+// varint is number for any number of 32 bits.
+func varint(b []byte, pos uint) (u uint64, next uint) {
+	u, next = uvarint(b, pos, varintMax)
+	return uint64(uint32(u)), next
+}
+
+// varlong is number for any number of 64 bits.
+func varlong(b []byte, pos uint) (u uint64, next uint) { return uvarint(b, pos, varlongMax) }
+
+// uvarint decodes a number of up to sizeMax bytes. It stays out of line to keep the callers of number small.
+//
+//go:noinline
+func uvarint(b []byte, pos, sizeMax uint) (u uint64, next uint) {
+	for shift := uint(0); shift < 7*sizeMax && pos < uint(len(b)); shift += 7 {
+		c := b[pos]
+		pos++
+		u |= uint64(c&0x7f) << shift
 		if c < 0x80 {
-			return int32(u>>1) ^ -int32(u&1), pos + i + 1
+			return u, pos
 		}
 	}
-	return 0, -1
+	return 0, uint(len(b)) + 1
 }
 
-// varlong decodes the 64-bit number at b[pos:].
-func varlong(b []byte, pos int) (int64, int) {
-	var u uint64
-	for i := range varlongMax {
-		if pos+i >= len(b) {
-			break
-		}
-		c := b[pos+i]
-		u |= uint64(c&0x7f) << (7 * i)
-		if c < 0x80 {
-			return int64(u>>1) ^ -int64(u&1), pos + i + 1
-		}
-	}
-	return 0, -1
-}
-
-// putVarlong writes v at b[pos:], and returns the position after it. For numbers of 32 bits the
-// bytes are the same as those of a varint.
-func putVarlong(b []byte, pos int, v int64) int {
-	u := uint64(v<<1 ^ v>>63)
+// putNumber writes a number in zig-zag form at b[pos:], and returns the position after it.
+func putNumber(b []byte, pos int, u uint64) int {
 	for ; u >= 0x80; u >>= 7 {
 		b[pos] = byte(u) | 0x80
 		pos++
@@ -82,11 +76,11 @@ func putVarlong(b []byte, pos int, v int64) int {
 	return pos + 1
 }
 
-// varlongSize returns the number of bytes that putVarlong writes.
-func varlongSize(v int64) int {
-	n := 1
-	for u := uint64(v<<1 ^ v>>63); u >= 0x80; u >>= 7 {
-		n++
+// numberSize returns the number of bytes that putNumber writes.
+func numberSize(u uint64) int {
+	size := 1
+	for ; u >= 0x80; u >>= 7 {
+		size++
 	}
-	return n
+	return size
 }
