@@ -183,6 +183,17 @@ func (r *Record) Clone() *Record {
 	return &c
 }
 
+// set sets all fields but the partition.
+func (r *Record) set(from *batch.Record) {
+	r.Offset = from.Offset
+	r.Timestamp = from.Timestamp
+	r.Key = from.Key
+	r.Value = from.Value
+	if r.Headers.Len() > 0 || from.Headers.Len() > 0 { // Most records have none, and this is cheaper than the copy.
+		r.Headers = from.Headers
+	}
+}
+
 // NewReader creates a reader. Close it.
 //
 // Errors: ErrInvalidOptions, ErrUnknownPartition, ErrUnstable, ErrClosed, the error with which a
@@ -672,8 +683,7 @@ func (r *Reader) scanRecords(ctx context.Context, l *readerLoop, s *source, f *F
 		if ended != nil && ctx.Err() != nil {
 			return ctx.Err()
 		}
-		d := s.view.Record()
-		record.Offset, record.Timestamp, record.Key, record.Value, record.Headers = d.Offset, d.Timestamp, d.Key, d.Value, d.Headers
+		record.set(s.view.Record())
 		l.unpacked = s.unpacked
 		l.lent.lend(record)
 		r.pause(l)

@@ -103,10 +103,8 @@ func (r *Reader) deliver(l *loan) (bool, error) {
 	for r.current < len(r.results) {
 		s := r.reading[r.current]
 		if s.view.Next() {
-			d := s.view.Record()
-			record := &l.record
-			record.TopicPartition = s.TopicPartition
-			record.Offset, record.Timestamp, record.Key, record.Value, record.Headers = d.Offset, d.Timestamp, d.Key, d.Value, d.Headers
+			l.record.TopicPartition = s.TopicPartition
+			l.record.set(s.view.Record())
 			l.fetched = r.results[r.current].Fetched
 			l.unpacked = s.unpacked
 			return true, nil

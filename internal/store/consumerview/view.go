@@ -62,8 +62,8 @@ type View struct {
 	err   error
 
 	records    batch.Records
-	inBatch    bool  // records may have more
 	left       int32 // records of the batch that are not read yet
+	isControl  bool  // of the batch
 	isUnpacked bool  // records has memory for decompressed records
 
 	waiting  []index.AbortedTxn // aborted transactions of the result, by first offset
@@ -78,6 +78,7 @@ func (v *View) Close() {
 		v.offerRecords()
 	}
 	v.records.Close()
+	v.left = 0
 	v.isUnpacked = false
 	v.rest, v.batch = nil, nil
 }
@@ -99,41 +100,63 @@ func (v *View) Reset(f *log.Fetched) {
 	v.begun = 0
 	clear(v.aborting)
 	v.asked, v.rest, v.end = v.Position, f.Bytes(), f.NextOffset()
-	v.batch, v.inBatch, v.err = nil, false, nil
+	v.batch, v.left, v.err = nil, 0, nil
 }
 
 // Next advances to the next record and reports whether there is one. It returns false at
 // the end of the result and at a damaged batch; Err distinguishes the two.
 func (v *View) Next() bool {
+	if v.left <= 1 || v.isControl {
+		return v.search()
+	}
+	// Most records are in the middle of a batch of data, and follow the one before.
+	v.left--
+	if v.records.Next() && v.Record().Offset >= v.Position {
+		v.Position = v.Record().Offset + 1
+		return true
+	}
+	return v.accept() || v.search()
+}
+
+// search is Next for any record.
+func (v *View) search() bool {
 	for v.err == nil {
-		if !v.inBatch {
-			if len(v.rest) == 0 {
-				// Not earlier: within a result the position follows the records.
-				v.Position = v.end
-				v.Close()
-				return false
-			}
-			if v.err = v.beginBatch(); !v.inBatch {
-				continue
-			}
+		if v.left == 0 && len(v.rest) == 0 {
+			// Not earlier: within a result the position follows the records.
+			v.Position = v.end
+			v.Close()
+			return false
 		}
-		v.inBatch = v.records.Next()
-		if v.left--; v.left == 0 && v.inBatch {
-			v.inBatch = v.records.Next() // finds bytes that follow the last record
+		if v.left == 0 {
+			v.err = v.beginBatch()
+			continue
 		}
-		switch r := v.records.Record(); {
-		case v.records.Err() != nil: // then that record is not returned either
-			v.err = &Error{Batch: v.batch.BaseOffset(), Err: v.records.Err()}
-		case r.Offset < v.asked: // the batch begins before the requested offset
-		case r.Offset < v.Position:
-			v.Skipped.Repeated++
-		case v.batch.IsControl():
-			v.Skipped.Control++
-			v.Position = r.Offset + 1
-		default:
-			v.Position = r.Offset + 1
+		v.left--
+		if v.records.Next() && v.left == 0 {
+			v.records.Next() // finds bytes that follow the last record
+		}
+		if v.accept() {
 			return true
 		}
+	}
+	return false
+}
+
+// accept moves past the record that was just read, and reports whether a consumer sees it.
+func (v *View) accept() bool {
+	switch r := v.Record(); {
+	case v.records.Err() != nil: // then that record is not returned either
+		v.err = &Error{Batch: v.batch.BaseOffset(), Err: v.records.Err()}
+		v.left = 0
+	case r.Offset < v.asked: // the batch begins before the requested offset
+	case r.Offset < v.Position:
+		v.Skipped.Repeated++
+	case v.isControl:
+		v.Skipped.Control++
+		v.Position = r.Offset + 1
+	default:
+		v.Position = r.Offset + 1
+		return true
 	}
 	return false
 }
@@ -210,7 +233,8 @@ func (v *View) beginBatch() error {
 		return nil
 	}
 	v.decode(b)
-	v.inBatch, v.left = true, b.RecordCount()
+	v.left = b.RecordCount()
+	v.isControl = b.IsControl()
 	return nil
 }
 

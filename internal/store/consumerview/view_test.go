@@ -132,3 +132,44 @@ func TestPosition_SetBack(t *testing.T) {
 		t.Errorf("got %q from 1, want b and c", got)
 	}
 }
+
+// TestNext_InTheMiddleOfABatch changes the second of four records, which Next reads on its short path.
+func TestNext_InTheMiddleOfABatch(t *testing.T) {
+	const recordSize, offsetDeltaPos, keyLengthPos = 8, 3, 4
+	const second = batch.HeaderSize + recordSize
+	for _, c := range []struct {
+		name      string
+		isControl bool
+		pos       int
+		becomes   byte
+		want      string
+		position  int64
+		skipped   Skipped
+		isDamaged bool
+	}{
+		{name: "repeated offset", pos: second + offsetDeltaPos, want: "acd", position: 4, skipped: Skipped{Repeated: 1}},
+		{name: "long key", pos: second + keyLengthPos, becomes: 100, want: "a", position: 1, isDamaged: true},
+		{name: "control", isControl: true, position: 4, skipped: Skipped{Control: 4}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			d := batch.Draft{BuilderOptions: batch.Plain}
+			d.Control = c.isControl
+			for _, value := range []byte("abcd") {
+				d.Records = append(d.Records, batch.DraftRecord{Value: []byte{value}})
+			}
+			b, err := d.Build(nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			b[c.pos] = c.becomes
+			v := View{rest: b, end: 4}
+			got := ""
+			for v.Next() {
+				got += string(v.Record().Value)
+			}
+			if v.Next() || got != c.want || v.Position != c.position || v.Skipped != c.skipped || (v.Err() != nil) != c.isDamaged {
+				t.Errorf("got %q, position %d, skipped %+v, error %v; want %+v", got, v.Position, v.Skipped, v.Err(), c)
+			}
+		})
+	}
+}
