@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"unsafe"
 )
 
 // Output takes the records that a handler of RunPipeline sends for one input record. It is valid until the handler
@@ -17,7 +18,7 @@ type Output struct{ outlet *outlet }
 // Send waits while the disk is full. Its errors are those of Txn.Send, and each of them ends the pipeline, even if the
 // handler ignores it. So does a call that overlaps another one, or comes after the handler has returned. A worker reuses
 // each Output after 1,024 records, so a late call goes unnoticed if a later handler happens to have that Output.
-func (o *Output) Send(topic string, m Message) (err error) {
+func (o *Output) Send(topic string, m Message) error {
 	if o == nil || o.outlet == nil {
 		return errNoOutput
 	}
@@ -28,17 +29,31 @@ func (o *Output) Send(topic string, m Message) (err error) {
 	}
 	to.sentTurn = to.turn
 	l := to.single
-	if l == nil || l.Topic != topic {
+	if l == nil || !isSameMemory(l.Topic, topic) {
+		var err error
 		l, err = to.choose(topic, &m)
+		if err != nil {
+			return to.endSend(topic, err)
+		}
 	}
-	if err == nil && !l.addIfPlain(to.timestamp(l), &m) {
-		err = to.addSlowly(l, &m)
+	// Most records have only a key and a value. They need none of the calls of add, which would cost a tenth of all
+	// instructions of a pipeline.
+	size := l.size + len(m.Key) + len(m.Value) + recordOverhead
+	if size < l.sizeLimit && len(m.Headers) == 0 && m.Timestamp.IsZero() && (m.Key != nil || !l.config.Compact) {
+		if to.now > 0 && to.isTimely.Load() {
+			l.builder.Add(to.now, m.Key, m.Value)
+			l.size = size
+			l.open.count++
+			to.leave()
+			return nil
+		}
 	}
-	if err != nil {
-		err = to.refuse(topic, err)
-	}
-	to.leave()
-	return err
+	return to.endSend(topic, to.add(l, &m))
+}
+
+// isSameMemory reports whether two strings are the same bytes in memory. Unlike ==, it needs no call.
+func isSameMemory(a, b string) bool {
+	return len(a) == len(b) && unsafe.StringData(a) == unsafe.StringData(b)
 }
 
 var (
@@ -155,6 +170,14 @@ func (o *outlet) turnTo(topic string) (err error) {
 	return err
 }
 
+// add adds any record. The caller holds the guard.
+func (o *outlet) add(l *accumulator, m *Message) error {
+	if l.addIfPlain(o.timestamp(l), m) {
+		return nil
+	}
+	return o.addSlowly(l, m)
+}
+
 // addSlowly takes the path of Txn.Send, which opens and appends batches and checks unusual records.
 func (o *outlet) addSlowly(l *accumulator, m *Message) error {
 	o.now = 0 // Later records must not get an earlier time.
@@ -163,6 +186,15 @@ func (o *outlet) addSlowly(l *accumulator, m *Message) error {
 		_, err := o.producer.send(ctx, o.txn, "", &l.TopicPartition, m)
 		return err
 	})
+}
+
+// endSend releases the guard, and returns the result of a Send.
+func (o *outlet) endSend(topic string, err error) error {
+	if err != nil {
+		err = o.refuse(topic, err)
+	}
+	o.leave()
+	return err
 }
 
 // refuse records the error of a Send, so that it prevents the commit.

@@ -37,12 +37,11 @@ type pipelineWorker struct {
 	isClosed atomic.Bool // it has no transaction, and begins none
 
 	// Only run uses the rest.
-	record  Record
-	lent    lentCopy // of record
-	handled int64    // the position after the last record of the present result whose handler has succeeded
-	txn     *Txn     // nil: none is ongoing
-	began   time.Time
-	count   int // of the records in txn
+	record Record
+	lent   lentCopy // of record
+	txn    *Txn     // nil: none is ongoing
+	began  time.Time
+	count  int // of the records in txn
 	// countMax begins at 1, and doubles whenever a transaction reaches it. So a call makes progress even if
 	// a failing handler aborts the transaction within its first milliseconds.
 	countMax int
@@ -178,7 +177,6 @@ func (w *pipelineWorker) hasUncommitted() bool { return len(w.moved) > 0 || w.tx
 // a later fetch reads the rest again.
 func (w *pipelineWorker) handleAll(s *source, f *Fetched, offset int64) error {
 	s.view.Reset(f)
-	w.handled = offset
 	commits := 0
 	for hasRecord := s.view.Next(); hasRecord; {
 		if w.txn != nil && w.isFull() {
@@ -205,7 +203,7 @@ func (w *pipelineWorker) handleAll(s *source, f *Fetched, offset int64) error {
 	if err := s.view.Err(); err != nil {
 		return errors.Join(fmt.Errorf("read %s: %w", s.TopicPartition, err), w.commit(true))
 	}
-	if s.view.Position != w.handled { // It has skipped markers or aborted records, which must not count as lag.
+	if s.view.Position != offset { // It may only have skipped markers or aborted records, which must not count as lag.
 		w.noteMoved(s)
 	}
 	return nil
@@ -215,11 +213,11 @@ func (w *pipelineWorker) handleAll(s *source, f *Fetched, offset int64) error {
 // the clock. It reports whether the source has another record then. After an error, the source is at the failed one.
 func (w *pipelineWorker) handleSome(s *source) (hasRecord bool, err error) {
 	defer recoverInto(&err)
-	ctx, out, r, d := w.working, &w.out, &w.record, s.view.Record()
+	ctx, out, r := w.working, &w.out, &w.record
 	r.TopicPartition = s.TopicPartition
 	last := min(w.count+recordsPerClock, w.countMax)
 	for {
-		r.Offset, r.Timestamp, r.Key, r.Value, r.Headers = d.Offset, d.Timestamp, d.Key, d.Value, d.Headers
+		r.set(s.view.Record())
 		w.lent.lend(r)
 		if err := w.handle(ctx, r, out.current()); err != nil {
 			probe(err)
@@ -234,10 +232,11 @@ func (w *pipelineWorker) handleSome(s *source) (hasRecord bool, err error) {
 		}
 		out.turn++
 		w.count++
-		w.handled = s.view.Position
-		hasRecord = s.view.Next()
-		if !hasRecord || w.count >= last || !out.isTimely.Load() {
-			return hasRecord, nil
+		if !s.view.Next() {
+			return false, nil
+		}
+		if w.count >= last || !out.isTimely.Load() {
+			return true, nil
 		}
 	}
 }
