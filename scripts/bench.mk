@@ -14,13 +14,15 @@ WITH ?=
 CLUSTER ?=
 # make bench-model: flags such as -cores 64, -drive 10 or -rows 16384/256/512; -h lists them.
 MODELFLAGS ?=
+# make bench-instructions: a package, one of its benchmarks, and the number of operations to count.
+COUNTED ?= ./internal/test/store RecordPipeline/level=os/shape=value 200000
 # make bench-publish and bench-tables: the benchmarks, by their names in bench/results.json (empty: all);
 # bench-publish: the minutes that they may take together (0: no limit).
 ONLY ?=
 MINUTES ?= 0
 
 ##@ Benchmarks
-.PHONY: bench-suite bench-peers bench-raft bench-kafka bench-cluster bench-tier bench-model model-programs
+.PHONY: bench-suite bench-peers bench-raft bench-kafka bench-cluster bench-tier bench-model model-programs bench-instructions
 
 bench-suite: ## measure the engine beside minimal reference programs: PROFILE=quick|standard|nvme DIR=dir FORMAT=go|text|json
 	@$(GO) run ./cmd/oncelog bench suite $(PROFILE) --dir $(DIR) -o $(FORMAT)
@@ -42,6 +44,9 @@ bench-cluster: ## three nodes behind limited links and disks, as a share of thei
 
 bench-tier: ## tiered storage beside the bare S3 client, with a SeaweedFS on loopback: DIR=dir
 	@weed=$$(scripts/tools.sh --path weed) && WEED=$$weed $(GO) run ./internal/test/tierbench -dir '$(DIR)'
+
+bench-instructions: ## count the instructions of one operation of a Go benchmark; needs valgrind: COUNTED="package benchmark operations"
+	@GO="$(GO)" scripts/instructions.sh $(COUNTED)
 
 bench-model: model-programs ## the engine on a modelled NVMe server, in virtual time; fails if a row misses its share: MODELFLAGS="-cores 64"
 	@bin/bench/servermodel $(MODELFLAGS)
