@@ -5,7 +5,7 @@
 // cluster from its nodes. Healing replaces damaged data with intact data from another node. Consensus is
 // go.etcd.io/raft/v3; connections are left to a protocol.Transport, and the meaning of entries to package replica.
 //
-// A node has three tasks, and one more for each stream and for each write in flight on a slow disk:
+// A node has three tasks, and one more for each stream, for each write in flight and for each of its portions:
 //
 //   - The loop owns Raft, the Raft log, the node file, and what is known of the other nodes. It never
 //     waits for the store. Other tasks reach it through its inbox, and read its progress.
@@ -59,6 +59,25 @@
 // One goroutine also receives all entries, and with TLS it is the slower of the two. Decrypting and copying take most
 // of its time. A second goroutine for the socket would take over a part of that work, but the leader needs as long to
 // encrypt and send for each follower.
+//
+// # Bulk data is written once
+//
+// From feature level 4 on, a node stores the large portions of a write in their segments while it logs the entries, and
+// its Raft log only refers to them. Messages do not change, and each node decides for itself; see bulk.go. Three rules
+// keep that safe:
+//
+//  1. A write is acknowledged when its outlines and its portions are durable. If a segment declines or is late, the
+//     log writes the entries whole.
+//  2. A follower puts the portions behind the published end of their segments, so no uncommitted batch enters a
+//     partition, and a replaced entry needs no truncation; see log/ahead.go.
+//  3. Nothing in the directory is changed except through the file system of package pins. Before bytes change to which
+//     the log refers, it copies their entries into space that it has reserved; see raftlog/fill.go.
+//
+// The cost is that a node has one copy of its newest bulk data instead of two, so damage there needs another node.
+// Recovery cuts the partitions at their recovery points, so a node that has crashed or was deposed first copies the
+// entries since its last checkpoint. Segments that are removed while the log still has their entries are written twice
+// after all. Filling only the entries that some node still needs would save that, but it would need a rule for each
+// reason to read an entry.
 //
 // # State that is not replicated
 //

@@ -2,7 +2,7 @@
 //
 // Append is one write, past the page cache where that is possible, and one sync. Files are allocated
 // ahead and used again once they are trimmed, since overwriting costs a fraction of what new
-// blocks do. Nothing that was written is changed while it counts: entries are replaced by beginning a
+// blocks do. No write is changed while it counts: entries are replaced by beginning a
 // new file before them.
 //
 // Start, Flight.Flush and Finish do the same on another goroutine, and allow several writes to be in
@@ -14,18 +14,22 @@
 // follow a torn one, so such a file is abandoned, and the log continues in another. Mark writes a
 // proof for the last entries.
 //
+// A bulk write (bulk.go) stores outlines that refer to the segments, and only reserves the place of its data. StoreFS
+// fills that place before a segment loses the bytes (fill.go). Volumes, trimming and the space on the disk are
+// therefore as if the data had been written.
+//
 // A full disk returns ErrNoRoom at every step, and leaves the log usable. Settle completes the step that
 // cannot be undone.
 //
 // Creating, allocating and deleting files is left to Prepare, Supply and Tidy, which other goroutines call.
 //
-// One goroutine calls the methods that change the log, and Entries, ShareOf and Tail. It calls Append, Mark, Retire,
-// Begin, Settle and Close only while no write is in flight. All other methods are safe for concurrent use. format.go
-// describes the format.
+// One goroutine calls the methods that change the log, and Entries, ShareOf and Tail. It calls Append, Mark,
+// MakeRoom, Retire, Begin, Settle, Forget and Close only while no write is in flight. All other methods are safe for
+// concurrent use. format.go and outline.go describe the format.
 //
 // # Why the Raft log is not a partition
 //
-//   - Every byte passes through this log on every node. A reused file takes much less CPU time to write and sync than a
+//   - Every small batch passes through this log on every node. A reused file takes much less CPU time to write and sync than a
 //     new file, and bypassing the page cache saves more.
 //   - An entry is sent from the buffer in which it was built, and each node checksums it once. A record batch would
 //     need another copy and a second checksum.
@@ -39,8 +43,7 @@
 //
 // The costs are that a write takes at least 4 KiB, that a lagging follower's entries are read from disk, and that
 // oncelog dump cannot read these files. After a power loss, a corrupted write that nothing proves yet can still look
-// like a torn tail. Each node also writes each byte twice, so the disk limits bulk throughput; see
-// docs/internals/decisions/write-once.md.
+// like a torn tail.
 //
 // The log is trimmed to what the slowest node needs. It keeps at most 1 GiB for a node that is down, and more for a
 // node that is catching up. Always keeping 1 GiB would push consumers' records out of the page cache.

@@ -5,8 +5,9 @@
 // less than one core. Other work on the machine still lowers its results. It cannot show the limits of processors or
 // of real drives.
 //
-// The leader sends each byte to two followers, and each node writes each byte twice. The bound is therefore half of
-// the link's rate or half of the disk's rate, whichever is less. It leaves nothing for the headers of TCP and TLS.
+// The leader sends each byte to two followers, and each node writes each byte at least once. The bound is therefore
+// half of the link's rate or the disk's rate, whichever is less. It leaves nothing for the headers of TCP and TLS.
+// Small batches are written twice, and so reach at most half of the disk's rate.
 //
 // Each round founds a new cluster, and produces a fixed volume while a consumer on each follower reads it. The round
 // ends when the consumers have all records and the disks have stopped writing, so that neither buffers nor a follower

@@ -29,7 +29,7 @@ const (
 type hardware struct{ linkBytes, diskBytes int64 }
 
 // bound returns the most bytes per second that a cluster can take.
-func (h hardware) bound() float64 { return min(float64(h.linkBytes)/(nodes-1), float64(h.diskBytes)/2) }
+func (h hardware) bound() float64 { return min(float64(h.linkBytes)/(nodes-1), float64(h.diskBytes)) }
 
 // site is what all rounds share.
 type site struct {

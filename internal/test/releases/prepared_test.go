@@ -213,7 +213,7 @@ func TestOld_MixedCluster(t *testing.T) {
 	again := startOld(t, dirOf(1), flagsOf(1)...)
 	defer time.AfterFunc(time.Minute, again.Kill).Stop()
 	<-again.Ended()
-	if state, out := again.Cmd.ProcessState, again.Output(); state.Success() || !strings.Contains(out, "feature level 3") {
+	if state, out := again.Cmd.ProcessState, again.Output(); state.Success() || !strings.Contains(out, "written by a newer program") {
 		t.Errorf("the old release does not refuse the upgraded node: %v\n%s", state, out)
 	}
 }
