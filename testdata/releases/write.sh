@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # write.sh COMMIT VERSION [KIND] builds that commit, has it write stores, and packs them as
-# VERSION-{library,log,prepared,tiered,queue,broker,member,cluster}-{clean,killed}.tar.gz in the directory of this script.
+# VERSION-{library,log,prepared,tiered,queue,broker,member,cluster,bulk}-{clean,killed}.tar.gz in the directory of this script.
 # With a KIND it writes only that one of them.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -86,15 +86,39 @@ serve() {
 ! wanted broker || serve broker
 
 [[ -d cluster ]] || exit 0
+
+# start_three starts a cluster in which node 1 leads.
+start_three() {
+	mkdir data
+	for node in 3 2 1; do # the test needs these ports too, since the nodes store them
+		KAFKA_LOG_CLEANER_BACKOFF_MS=200 start "data/n$node" --node "$node" --cluster 1=127.0.0.1:26391,2=127.0.0.1:26392,3=127.0.0.1:26393
+	done
+	bin/oncelog cluster status --wait --server "$address"
+	bin/oncelog cluster lead 1 --server "$address"
+}
+
+# Eight records of 900,000 equal letters each, which the Raft logs should not have. That needs ext4 or XFS on a fast disk.
+if wanted bulk && [[ -d internal/cluster/pins ]]; then
+	for end in clean killed; do
+		start_three
+		bin/oncelog topic create bulk --partitions 1 --server "$address"
+		for letter in A B C D E F G H; do
+			head -c 900000 /dev/zero | tr '\0' "$letter" | bin/oncelog produce --topic bulk --server "$address"
+		done
+		bin/oncelog cluster status --wait --server "$address"
+		stop "$end"
+		if grep -rl HHHHHHHHHHHHHHHH data/n*/oncelog.raft; then
+			echo "write.sh: these files have the last record, so it was written twice" >&2
+			exit 1
+		fi
+		pack "bulk-$end"
+	done
+fi
+
 if wanted cluster; then
 	build cluster
 	for end in clean killed; do
-		mkdir data
-		for node in 3 2 1; do # the test needs these ports too, since the nodes store them
-			KAFKA_LOG_CLEANER_BACKOFF_MS=200 start "data/n$node" --node "$node" --cluster 1=127.0.0.1:26391,2=127.0.0.1:26392,3=127.0.0.1:26393
-		done
-		bin/oncelog cluster status --wait --server "$address"
-		bin/oncelog cluster lead 1 --server "$address"
+		start_three
 		bin/cluster "$address"
 		if [[ $end == killed ]]; then # node 3 misses the rest
 			kill -KILL "${brokers[0]}"
