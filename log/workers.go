@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/clock"
 	"github.com/oncelog/oncelog/internal/basics/latency"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/basics/work"
@@ -41,9 +42,9 @@ type Workers struct {
 
 	syncTimes latency.Average // of segments
 
-	clock      atomic.Int64              // ms, of the last Tick; 0: there was none
-	ticked     atomic.Pointer[time.Time] // the machine's time at the last Tick, or nil
-	flushCount atomic.Int64              // of files of logs, for appends that no journal has
+	clock      atomic.Int64                  // ms, of the last Tick; 0: there was none
+	ticked     atomic.Pointer[clock.Instant] // the machine's time at the last Tick, or nil
+	flushCount atomic.Int64                  // of files of logs, for appends that no journal has
 
 	journal atomic.Pointer[wal.Journal] // nil until a log has joined it
 }
@@ -104,7 +105,7 @@ func (w *Workers) Run() {
 // Deprecated: only a store needs this.
 func (w *Workers) Tick(now time.Time) {
 	w.clock.Store(now.UnixMilli())
-	w.ticked.Store(new(time.Now()))
+	w.ticked.Store(new(clock.InstantOf(time.Now())))
 }
 
 // Close stops the goroutines and waits for them. Close the logs afterwards: their Close
@@ -161,7 +162,7 @@ func (w *Workers) jobsOf(l *Log) jobs {
 	}
 }
 
-// coarse returns the time in ms with a precision of about a second. Reading the clock
+// coarse returns the time in ms with a precision of about a second. Instant the clock
 // would cost as much as the rest of a small append.
 func (l *Log) coarse() int64 {
 	if l.o.Workers != nil {

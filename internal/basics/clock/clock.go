@@ -33,6 +33,7 @@ type Clock struct {
 	now     func() time.Time
 	machine bool // now is the machine's clock, whose readings are monotonic
 	began   time.Time
+	first   Instant // of began
 
 	correction atomic.Int64 // see Correction
 	floor      atomic.Int64 // the earliest result of Correct; 0 until Compare is called
@@ -54,7 +55,7 @@ func New(now func() time.Time) *Clock {
 		now = time.Now
 	}
 	t := now()
-	return &Clock{now: now, machine: machine, began: t, last: t, spans: []Span{{math.MinInt64, t.UnixMilli()}},
+	return &Clock{now: now, machine: machine, began: t, first: InstantOf(t), last: t, spans: []Span{{math.MinInt64, t.UnixMilli()}},
 		steady: []Span{{math.MinInt64, 0}}}
 }
 

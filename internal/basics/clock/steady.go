@@ -16,11 +16,20 @@ import (
 // Steady returns the steady time.
 func (c *Clock) Steady() int64 { return c.SteadySpan().To }
 
-// SteadyAt returns the steady time at a recent result of time.Now, without reading the machine's clock again. With a
+// Instant is a reading of the machine's clock, as the time since origin. Every append converts one, and subtracting
+// two values of time.Time would cost it several times as much.
+type Instant time.Duration
+
+var origin = time.Now()
+
+// InstantOf returns the Instant of a result of time.Now.
+func InstantOf(t time.Time) Instant { return Instant(t.Sub(origin)) }
+
+// SteadyAt returns the steady time at a recent reading, without reading the machine's clock again. With a
 // clock function it is the same as Steady.
-func (c *Clock) SteadyAt(t time.Time) int64 {
+func (c *Clock) SteadyAt(at Instant) int64 {
 	if c.machine {
-		return t.Sub(c.began).Milliseconds()
+		return int64(at-c.first) / int64(time.Millisecond)
 	}
 	return c.Steady()
 }
