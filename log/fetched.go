@@ -151,6 +151,9 @@ func (f *Fetched) SendFile(socket syscall.RawConn, from, n int) (int, error) {
 	if !f.CanSendFile() {
 		return 0, errors.ErrUnsupported
 	}
+	if err := f.verifyTo(from + n); err != nil {
+		return 0, err
+	}
 	s := &f.sending
 	if s.step == nil {
 		s.step = f.sendSome

@@ -37,6 +37,8 @@ type ReadOptions struct {
 	// Budget is charged for the memory of the result, unless it is nil. It must not block, because the read
 	// keeps its segment open. If it returns an error, Read returns that error.
 	Budget batch.Budget
+
+	late lateOptions
 }
 
 // DefaultReadBytes is the default of ReadOptions.BytesMax.
@@ -148,6 +150,7 @@ func (l *Log) read(offset int64, o ReadOptions) (*Fetched, error) {
 	}
 	if f.window != nil {
 		f.life, f.member, f.settled = &l.life, l.o.role != nil, l.isSettled(f.next)
+		f.unverified.log = l
 	}
 	l.metrics.reads.Add(1)
 	l.metrics.readBytes.Add(int64(len(f.bytes)))

@@ -41,6 +41,8 @@ type inPlace struct {
 	life   *lifecycle
 	member bool
 	last   frontier.Target // the end of the result
+
+	unverified unverified
 }
 
 // check returns ErrFault unless the bytes were intact until now. Call it under vfs.ExpectFault.
@@ -103,14 +105,17 @@ func (p *inPlace) guard(use func() error) (err error) {
 	return err
 }
 
-// detach copies mapped bytes into the buffer of the result. If they fault, the result becomes
-// empty, so that the next read begins with them again.
+// detach copies mapped bytes into the buffer of the result. If they fault or are damaged, the result
+// becomes empty, so that the next read begins with them again.
 func (f *Fetched) detach() {
 	mapped, copied := f.bytes, f.grow(len(f.bytes))
-	err := f.guard(func() error {
-		copy(copied, mapped)
-		return nil
-	})
+	err := f.verifyTo(len(mapped))
+	if err == nil {
+		err = f.guard(func() error {
+			copy(copied, mapped)
+			return nil
+		})
+	}
 	f.hold(nil)
 	if f.bytes = copied; err != nil {
 		f.clear()

@@ -61,6 +61,7 @@ func (l *Log) readSegment(f *Fetched, v *view, i int, bound int64, o ReadOptions
 		return false, errors.Join(err, h.Release())
 	}
 	err = r.readFrom(r.entry.Pos)
+	r.o.late.isAllowed = false // Only verified batches can show whether the index or the log is wrong.
 	if bad, ok := errors.AsType[*segment.TornError](err); ok && r.entry.Pos != 0 && r.batches == 0 {
 		// The index led to a position without a valid batch. That is no proof of damage in the
 		// log. If a scan from the start of the segment finds the batch, the index is wrong, or
@@ -329,12 +330,16 @@ func (r *segmentReader) take(window []byte, pos, limit int64) error {
 	window = window[:min(int64(len(window)), limit)]
 	end := 0
 	r.f.txns.reset()
+	lateFrom := len(window)
+	if r.canVerifyLate(window) {
+		lateFrom = r.o.late.from
+	}
 	for end+batch.HeaderSize <= len(window) && !r.f.filler {
 		b, err := batch.Parse(window[end:])
 		if err == batch.ErrShort && pos+int64(end)+int64(batch.Batch(window[end:]).Header().Size) <= r.size {
 			break // incomplete only because of the limit
 		}
-		if err == nil && !r.o.Unchecked {
+		if err == nil && !r.o.Unchecked && end < lateFrom {
 			err = b.CheckCRC()
 		}
 		if err == nil {
@@ -343,6 +348,7 @@ func (r *segmentReader) take(window []byte, pos, limit int64) error {
 			}
 		}
 		if err != nil {
+			r.s.Damaged.Store(true)
 			if end == 0 {
 				r.batches = 0
 				return &segment.TornError{Pos: pos, Err: err}
@@ -360,6 +366,9 @@ func (r *segmentReader) take(window []byte, pos, limit int64) error {
 		}
 		if r.txns {
 			r.f.txns.add(b)
+		}
+		if end >= lateFrom && r.f.unverified.segment == nil {
+			r.f.unverified = unverified{segment: r.s, pos: end, offset: b.BaseOffset()}
 		}
 		r.f.next = b.NextOffset()
 		end += len(b)

@@ -87,6 +87,8 @@ type Segment struct {
 	Outcomes atomic.Pointer[Outcomes]
 	// Contradicted is set by the log while the transaction index waits for ReplaceTxns.
 	Contradicted atomic.Bool
+	// Damaged is set by the log once a read has met an invalid batch.
+	Damaged atomic.Bool
 
 	timesMu sync.Mutex // guards times, and additions to the indexes; taken before mu
 	times   *Times     // immutable once set for a sealed segment

@@ -21,6 +21,17 @@ func CheckIsolation(i log.Isolation) error { return log.Hold(nil, owner.Store())
 // Intact returns log.ErrFault if the bytes of f have changed.
 func Intact(f *log.Fetched) error { return log.Hold(nil, owner.Store()).Intact(f) }
 
+// AllowLate returns the options of a read that may leave the batches from a byte of its result on to VerifyTo.
+func AllowLate(o log.ReadOptions, from int) log.ReadOptions {
+	return log.Hold(nil, owner.Store()).AllowLate(o, from)
+}
+
+// Verified returns how many bytes at the start of f are verified.
+func Verified(f *log.Fetched) int { return log.Hold(nil, owner.Store()).Verified(f) }
+
+// VerifyTo verifies the batches of f that begin before the byte pos.
+func VerifyTo(f *log.Fetched, pos int) error { return log.Hold(nil, owner.Store()).VerifyTo(f, pos) }
+
 // GiveBack frees the space that the logs of w hold without using it, and reports whether there was any.
 func GiveBack(w *log.Workers) bool { return Log(nil).GiveBack(w) }
 
