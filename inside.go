@@ -58,6 +58,10 @@ func (in storeInside) CountWait() { in.s.waits.Add(1) }
 // than those of the following results.
 func (storeInside) Download(r *FetchResult) <-chan struct{} { return r.pending }
 
+// AllowLate lets a fetch with InPlace leave the batches after its first bytes unverified. The caller must pass each
+// result to hook.VerifyTo before it uses the bytes that Fetched.View shows.
+func (storeInside) AllowLate(o *FetchOptions, firstBytes int) { o.lateFrom = firstBytes }
+
 // RunJob makes one attempt of a worker pool on the caller's goroutine, for simulators. The lock is not renewed.
 func (in storeInside) RunJob(ctx context.Context, o PoolOptions, producer *Producer, d *Delivery, handle func(*Txn) error) error {
 	p := &pool{store: in.s, queue: d.queue, o: o.withDefaults(),

@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/fetchsession"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
+	"github.com/oncelog/oncelog/internal/store/hook"
 )
 
 // fetchResponse is a response to Fetch whose records are in the memory of the store, or in its
@@ -140,8 +141,8 @@ func (r *fetchResponse) encode(buf []byte, h header) (frame net.Buffers, kept []
 }
 
 // recordsOf returns the batches of a result. More than copiedMax bytes may be in a mapped segment,
-// so the broker must only pass them to the kernel. If their file has failed it returns none: the
-// client asks again, and gets them or the cause.
+// and not verified yet, so the broker must only pass them to writeFetch. If their file has failed it
+// returns none: the client asks again, and gets them or the cause.
 func recordsOf(f *oncelog.Fetched) (records []byte) {
 	if f.Len() <= copiedMax {
 		return f.Bytes()
@@ -240,6 +241,14 @@ func (p *pieces) partition(a *kmsg.FetchResponseTopicPartition, version int16, f
 // That spares their copy, and takes two system calls of its own.
 const sendFileMin = 192 << 10
 
+// The broker verifies the records of a large response in steps, each while the client receives the previous one. The
+// first step is short, because the client waits for it. The others are long, because each write may have to wake the
+// client.
+const (
+	verifyFirstBytes = 256 << 10
+	verifyStepBytes  = 1 << 20
+)
+
 // largeRecords is the source of more than copiedMax bytes of records in a frame.
 type largeRecords struct {
 	*oncelog.Fetched
@@ -260,16 +269,18 @@ func (c *conn) writeFetch(frame net.Buffers, large []largeRecords, r interface{ 
 	}
 	written := 0 // pieces of frame
 	for i, f := range large {
-		if records := 2*i + 1; len(frame[records]) >= sendFileMin && f.CanSendFile() { // encode puts fields before each
-			if err := c.writeParts(frame[written:records]); err != nil {
-				return err
-			}
-			sent, err := c.sendParts(f, len(frame[records]))
-			if err != nil && !errors.Is(err, errors.ErrUnsupported) {
-				return err
-			}
-			frame[records], written = frame[records][sent:], records
+		records := 2*i + 1 // encode puts fields before each
+		fromFile := len(frame[records]) >= sendFileMin && f.CanSendFile()
+		if !fromFile && hook.Verified(f.Fetched) == f.Len() {
+			continue // They leave in one write with what follows.
 		}
+		if err := c.writeRecords(frame[written:records+1], f, fromFile); err != nil {
+			if errors.Is(err, oncelog.ErrCorrupt) {
+				findDamage(large[i+1:])
+			}
+			return err
+		}
+		written = records + 1
 	}
 	if err := c.writeParts(frame[written:]); err != nil || last == nil {
 		return err
@@ -278,6 +289,57 @@ func (c *conn) writeFetch(frame net.Buffers, large []largeRecords, r interface{ 
 		return err
 	}
 	return c.writeParts(last)
+}
+
+// writeRecords writes pieces of a frame, the last of which has the records of f. If the read has not verified them,
+// it verifies and writes them in steps. After an error the frame is incomplete, so the connection must end.
+func (c *conn) writeRecords(pieces net.Buffers, f largeRecords, fromFile bool) error {
+	for rest := pieces[len(pieces)-1]; len(rest) > 0; {
+		if hook.Verified(f.Fetched) <= f.from {
+			if err := hook.VerifyTo(f.Fetched, f.from+verifyStepBytes); err != nil {
+				return err
+			}
+		}
+		n := min(hook.Verified(f.Fetched)-f.from, len(rest))
+		last := len(pieces) - 1
+		pieces[last] = rest[:n]
+		var err error
+		if fromFile {
+			err = c.sendRecords(pieces, f)
+		} else {
+			err = c.writeParts(pieces)
+		}
+		if err != nil {
+			return err
+		}
+		pieces = pieces[last:]
+		rest = rest[n:]
+		f.from += n
+	}
+	return nil
+}
+
+// sendRecords is writeParts for pieces of which the last one has records of f. It sends those from their file, as far
+// as it can.
+func (c *conn) sendRecords(pieces net.Buffers, f largeRecords) error {
+	last := len(pieces) - 1
+	if err := c.writeParts(pieces[:last]); err != nil {
+		return err
+	}
+	sent, err := c.sendParts(f, len(pieces[last]))
+	if !errors.Is(err, errors.ErrUnsupported) {
+		return err
+	}
+	pieces[last] = pieces[last][sent:]
+	return c.writeParts(pieces[last:])
+}
+
+// findDamage verifies the records that a response could not send. The store remembers their damage, so that all damage
+// in one response costs the client only one connection.
+func findDamage(unsent []largeRecords) {
+	for _, f := range unsent {
+		_ = hook.VerifyTo(f.Fetched, f.Len()) // The store has reported the error.
+	}
 }
 
 // sendParts sends n bytes of records in parts, as writeParts does.

@@ -133,8 +133,9 @@ package log
 // # Checks on reads
 //
 // Every read checks the lengths, base offsets and leader epochs of all batch headers. Scan and the broker also verify
-// every checksum each time, because remembering verified ranges would miss later damage. Lookups by time verify the
-// batches that they scan. A segment that is shortened or removed under an open log causes a *CorruptionError.
+// every checksum each time, because remembering verified ranges would miss later damage. The broker verifies most of a
+// large result while it sends it; see read_late.go. Lookups by time verify the batches that they scan. A segment that
+// is shortened or removed under an open log causes a *CorruptionError.
 //
 // Kafka's indexes have no checksum, so they are compared with the log. For records from before startup, a
 // read_committed read compares the transaction index with the markers; see Log.addAborted. If they disagree, the log
