@@ -339,7 +339,8 @@ func (r *segmentReader) take(window []byte, pos, limit int64) error {
 		if err == batch.ErrShort && pos+int64(end)+int64(batch.Batch(window[end:]).Header().Size) <= r.size {
 			break // incomplete only because of the limit
 		}
-		if err == nil && !r.o.Unchecked && end < lateFrom {
+		verifies := !r.o.Unchecked && end < lateFrom
+		if err == nil && (verifies || b.LastOffsetDelta() < 0) { // No result may end before its start.
 			err = b.CheckCRC()
 		}
 		if err == nil {

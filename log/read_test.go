@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -151,5 +152,23 @@ func TestRead_OutOfRange(t *testing.T) {
 		if got, ok := errors.AsType[*OffsetError](err); !ok || *got != (OffsetError{Requested: offset, LogStart: 3, LogEnd: 10}) {
 			t.Errorf("read %d: %v", offset, err)
 		}
+	}
+}
+
+// A read without checksums ends before a batch whose last offset is damaged so that it precedes the first.
+func TestRead_UncheckedNeverGoesBack(t *testing.T) {
+	const posLastOffsetDelta = 23
+	b := newDirectBed(t, Config{})
+	one := plain(1, "value")
+	b.append(one)
+	b.append(one)
+	b.reopen()
+	path := b.paths(segment.KindLog)[0]
+	b.overwrite(path, flipped(b.content(path), len(one)+posLastOffsetDelta, 7))
+	f, err := b.l.Read(0, ReadOptions{Isolation: ReadCommitted, Unchecked: true})
+	b.ok(err)
+	defer f.Close()
+	if f.Len() != len(one) || f.NextOffset() != 1 {
+		t.Errorf("the read has %d bytes and ends at offset %d, want %d and 1", f.Len(), f.NextOffset(), len(one))
 	}
 }
