@@ -33,6 +33,7 @@ import (
 type ahead struct {
 	frames []aheadFrame // in the order of their positions
 	floor  int64        // an append may be writing below this position
+	term   int32        // no entry of an earlier term can be applied any more
 }
 
 // aheadFrame is batches that were written ahead. The offset and the leader epoch of the first one identify them,
@@ -73,7 +74,8 @@ func (a *ahead) take(pos int64, run *replicaRun) bool {
 	return true
 }
 
-// add adds the frames of a portion, and reports whether their place was free.
+// add adds the frames of a portion, and reports whether their place was free. It refuses a late portion of a replaced
+// entry, because nothing would erase that.
 func (a *ahead) add(p *quorum.Portion) bool {
 	next := slices.IndexFunc(a.frames, func(f aheadFrame) bool { return f.pos+f.size > p.Pos })
 	if next < 0 {
@@ -81,7 +83,7 @@ func (a *ahead) add(p *quorum.Portion) bool {
 	} else if a.frames[next].pos < p.Pos+p.Size {
 		return false
 	}
-	if p.Pos < a.floor {
+	if p.Pos < a.floor || batch.Batch(p.Frames[0].Batches).LeaderEpoch() < a.term {
 		return false
 	}
 	pos := p.Pos
@@ -212,10 +214,12 @@ func (l *Log) writeAhead(s *segment.Segment, file vfs.File, p *quorum.Portion) e
 	return nil
 }
 
-// EraseAhead erases what was written ahead if some of it is from a term before the given one.
+// EraseAhead erases what was written ahead if some of it is from a term before the given one. Later portions of
+// those terms are declined.
 func (h held) EraseAhead(term int32) error {
 	l := h.log
 	l.appendMu.Lock()
+	l.ahead.term = term
 	isDue := slices.ContainsFunc(l.ahead.frames, func(f aheadFrame) bool { return f.epoch < term })
 	l.appendMu.Unlock()
 	if !isDue {
@@ -258,7 +262,8 @@ func (l *Log) eraseAhead() error {
 
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	l.ahead = ahead{floor: math.MaxInt64} // The append that has waited for this comes before the next portion.
+	l.ahead.frames = nil
+	l.ahead.floor = math.MaxInt64 // The append that has waited for this comes before the next portion.
 	return nil
 }
 

@@ -120,7 +120,7 @@ func (l *Log) createSegment(base int64, prepared bool, room int64) (*segment.Seg
 // activateLocked makes a new segment the active one.
 func (l *Log) activateLocked(s *segment.Segment, now int64) {
 	l.active, l.rollAfter, l.opening.asLeft = s, now, false
-	l.ahead = ahead{}
+	l.ahead.floor = 0
 	l.unsyncedNames.Add(1)
 	var segments []*segment.Segment
 	if v := l.view.Load(); v != nil {
