@@ -102,6 +102,9 @@ func (l *Log) fillFile(f *file, due []*outline) error {
 	if due = slices.DeleteFunc(slices.Clone(due), (*outline).isDone); len(due) == 0 || x.failure != nil {
 		return x.failure
 	}
+	if cause := f.unsettled.Load(); cause != nil {
+		return *cause
+	}
 	err := l.writePlaces(f, due)
 	switch {
 	case f.isGone.Load(): // It may have been closed or deleted meanwhile.

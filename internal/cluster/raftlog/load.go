@@ -95,6 +95,9 @@ func (l *Log) takeOver(newest *file, tail int64) error {
 	}
 	l.supply.due.ring()
 	err := l.Settle()
+	if err != nil {
+		newest.unsettled.Store(new(vfs.SyncCause(err)))
+	}
 	for _, f := range l.files { // later writes go into all of them
 		if err == nil {
 			err = vfs.DropStale(l.fsys, f.Name(), f.File)

@@ -87,6 +87,10 @@ type file struct {
 
 	unproven map[int64][]byte // during Load: the data of the outlined entries that nothing proves, by its place
 
+	// unsettled is why Settle has not stored the last writes that Load has found, or nil. The file is not filled
+	// until then, because Settle writes their places as it has read them.
+	unsettled atomic.Pointer[error]
+
 	isGone    atomic.Bool // it has left the log; set with Log.mu held
 	isFilling bool        // guarded by Log.mu
 }

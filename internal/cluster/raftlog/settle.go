@@ -29,7 +29,8 @@ func (l *Log) Settle() error {
 	}
 	// The guard of the log refuses every sync of a file after a failed one. Rewrite does not rely on earlier syncs.
 	fsys := vfs.Guard(l.fsys)
-	name := l.files[len(l.files)-1].Name()
+	newest := l.files[len(l.files)-1]
+	name := newest.Name()
 	f, err := fsys.OpenFile(name, os.O_RDWR, 0)
 	if err != nil {
 		return OrNoRoom(err)
@@ -39,6 +40,7 @@ func (l *Log) Settle() error {
 		return OrNoRoom(err)
 	}
 	l.unstored = nil
+	newest.unsettled.Store(nil)
 	return nil
 }
 
