@@ -8,6 +8,8 @@
 // answer. A consumer stays with one node while that node confirms reads, and must make progress. In half of
 // the histories entries and flushes overlap, and on slow disks those flushes end in any order.
 // In a third of them a client sends bursts, which the leader cuts into entries that overlap as those of bulk data do.
+// In two of five, nodes write even tiny portions once. Those are sometimes late, their entries are replaced, and nodes
+// crash while they write ahead or fill.
 // In half of them a service writes to the model of a database and to the log with two-phase commit. Its
 // instances die, become zombies, and leave SQL commits that arrive late. A fifth of the clusters have a
 // bucket whose requests fail or are slow, and a tiered topic. In the end they lose all disks, and a new cluster is

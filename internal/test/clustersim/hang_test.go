@@ -35,7 +35,10 @@ func isOfNode(name string) bool {
 func (p *process) beforeOperation(op faultfs.Op) error {
 	p.checkNotOnLoop(op)
 	p.countToSurvival()
-	if isOfNode(op.Name) {
+	in := stepsAt(op)
+	p.w.counts.countStep(op, in)
+	p.checkTrap(in)
+	if isOfNode(op.Name) && in&filling == 0 { // A filling holds locks of the store, so its task cannot be suspended.
 		if before := p.w.beforeLogFlush; before != nil && p.node != nil && isLogFlush(op) {
 			before(p, op)
 		}

@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -21,7 +22,10 @@ import (
 
 var storySeeds = flag.Int("clustersim.stories", 1, "run each single situation with so many seeds")
 
-func init() { rig.OverlapFlag(flag.CommandLine) }
+func init() {
+	rig.OverlapFlag(flag.CommandLine)
+	rig.PortionFlag(flag.CommandLine)
+}
 
 // counts is what histories have tested.
 type counts struct {
@@ -31,6 +35,10 @@ type counts struct {
 	ZeroedEnds, SkewedClocks, HangingDisks, CredentialChanges     int
 	Overlapping, Prepared, Zombies, Restores, FailedSyncs         int
 	Survivors, Rollbacks, Bursts                                  int
+
+	// Of writing once; see steps.
+	Outlines, CompletedOutlines, PortionsAhead, LeaderPortions int
+	OutlineReads, Fillings, ErasedFrames, InterruptedSteps     int
 }
 
 func (c *counts) count(e node.Event) {
@@ -56,14 +64,29 @@ func (c *counts) add(o counts) {
 // running is the test whose histories the runner runs.
 var running *testing.T
 
+// tested is the sum of all histories that the runner has run.
+var tested struct {
+	sync.Mutex
+	counts
+}
+
 var runner = rig.NewRunner(flag.CommandLine, "clustersim", func(seed uint64, _ bool) (counts, *rig.Violation) {
 	w, v := simulate(running, seed, runHistory)
+	tested.Lock()
+	defer tested.Unlock()
+	tested.add(w.counts)
 	return w.counts, v
 }, (*counts).add)
 
 func TestHistories(t *testing.T) {
 	running = t
-	runner.Test(t, 20, 0)
+	const fixed = 20
+	runner.Test(t, fixed, 0)
+	c := tested.counts
+	least := min(c.Outlines, c.CompletedOutlines, c.PortionsAhead, c.LeaderPortions, c.OutlineReads, c.Fillings, c.ErasedFrames, c.InterruptedSteps)
+	if c.Histories >= fixed && least == 0 && rig.PortionBytes(1) > 0 { // The flag can turn tiny portions off.
+		t.Errorf("the histories have left out a step of writing once: %+v", c)
+	}
 }
 
 func TestHistories_SeedReproduces(t *testing.T) {
@@ -104,6 +127,10 @@ func runHistory(w *world) {
 		w.slowDownDisks(limit)
 	}
 	w.cutBytes = rig.CutBytes(w.seed)
+	w.portionBytes = rig.PortionBytes(w.seed / tieredOneIn) // The division makes it independent of the bucket.
+	if w.portionBytes > 0 {
+		w.delayPortions()
+	}
 	if w.seed%tieredOneIn == 0 {
 		w.addBucket()
 		w.storage.stormy = true
@@ -224,6 +251,9 @@ func (h *history) strike() {
 	faults := []func(*process){h.crash, h.crash, h.crash, h.blackout, h.pause, h.cutLinks, h.cutLinks, h.restart, h.moveLead,
 		h.wipe, h.wipe, h.flip, h.flip, h.fillDisk, h.changeMembers, h.zeroEnd, h.skewClock, h.hangDisk, h.failSyncs, h.failSyncs,
 		h.loseMajority, h.outlastRaftLog}
+	if h.portionBytes > 0 {
+		faults = append(faults, h.crashInStep, h.crashInStep, h.crashInStep, h.replaceEntry, h.replaceEntry, h.blackout)
+	}
 	fault := pick(h.world, faults)
 	h.spawn(func() {
 		if !p.dead {

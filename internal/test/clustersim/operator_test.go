@@ -325,7 +325,7 @@ func TestUpgrade_NeedsAllMembers(t *testing.T) {
 			w.awaitSync()
 		}
 		twoPhase(oncelog.ErrFeatureLevel)
-		upgrade(nil, 3)
+		upgrade(nil, node.LevelMax)
 		twoPhase(nil)
 		m.check()
 		old := w.followers()[0]
@@ -336,7 +336,7 @@ func TestUpgrade_NeedsAllMembers(t *testing.T) {
 			w.fail("an old program opens the node with %v, want ErrNewerFormat", err)
 		}
 		old.files = vfs.NewMem()
-		w.boot(old.machine).stopsWith(oncelog.ErrNewerFormat, "feature level 3")
+		w.boot(old.machine).stopsWith(oncelog.ErrNewerFormat, fmt.Sprint("feature level ", node.LevelMax))
 	})
 }
 

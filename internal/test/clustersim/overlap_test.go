@@ -26,6 +26,9 @@ func (w *world) checkVotesKept() {
 		if !m.tampered && m.saw(node.EventReplicaDropped, "the Raft log is damaged") {
 			w.fail("node %d has given up its vote without damage", m.number)
 		}
+		if !m.tampered && !m.rotten && m.saw(node.EventDamage, "the Raft log is damaged") {
+			w.fail("node %d has lost an entry without damage", m.number)
+		}
 	}
 }
 

@@ -56,6 +56,8 @@ type world struct {
 
 	overlaps       bool                       // nodes overlap their entries and flushes, however fast the disks are
 	cutBytes       int64                      // the size from which entries count as bulk; 0: the real one
+	portionBytes   int64                      // the size from which a portion is written once; 0: the real one
+	beforePortion  func(*process)             // may suspend the task that stores a portion; may be nil
 	beforeLogFlush func(*process, faultfs.Op) // may suspend the task that writes or syncs a Raft log; may be nil
 }
 
@@ -97,6 +99,7 @@ type process struct {
 	entered      bool     // a task is inside the store
 	view         view
 	survivesIn   int   // operations on the disk until it becomes a survivor; 0: it does not
+	trap         *trap // may be nil
 	loop         *task // the first task, which runs the Raft loop
 }
 
@@ -110,6 +113,7 @@ func simulate(t *testing.T, seed uint64, story func(*world)) (*world, *rig.Viola
 	cryptotest.SetGlobalRandom(t, seed)
 	w := &world{seed: seed, listening: map[string]*process{}, dark: map[string]bool{}, cut: map[link]bool{}, ledger: newLedger()}
 	w.overlaps = rig.Overlaps(seed)
+	w.portionBytes = rig.PortionBytes(0) // It is 0 unless the flag sets it.
 	w.scheduler = scheduler{rng: rand.New(rand.NewPCG(seed, 23)), now: epoch, stepped: w.observe}
 	return w, rig.Guard(seed, &w.trace, func() {
 		w.run(func() {
@@ -234,13 +238,13 @@ func (w *world) boot(m *machine) *process {
 func (w *world) tryBoot(m *machine) (*process, error) {
 	w.note("start node %d", m.number)
 	p := &process{machine: m, w: w, greeting: map[string]bool{}}
-	m.files.SetTuning(vfs.Tuning{Overlap: w.overlaps, CutBytes: w.cutBytes})
+	m.files.SetTuning(vfs.Tuning{Overlap: w.overlaps, CutBytes: w.cutBytes, PortionBytes: w.portionBytes})
 	p.disk = rig.NewDisk(m.files, w.rng, p.wallTime)
 	p.disk.Before = p.beforeOperation
 	p.disk.Died = func(faultfs.Op) { p.died() }
 	// An opaque wrapper would hide the free space, which many stories expect the nodes to know.
 	wrapping := min(rig.WrappingOf(w.seed), rig.Embedded)
-	if w.overlaps || w.cutBytes > 0 { // Any wrapper hides these settings of the disk.
+	if w.overlaps || w.cutBytes > 0 || w.portionBytes > 0 { // Any wrapper hides these settings of the disk.
 		wrapping = rig.Unwrapped
 	}
 	o := node.Options{Node: m.number, Peers: m.peers, Transport: p, Scheduler: p, Store: w.storeOptions(wrapping.Wrap(p.disk.FS)),
@@ -274,6 +278,12 @@ func (p *process) Now() time.Time                          { return p.w.now }
 func (p *process) Wait(ready func() bool, until time.Time) { p.w.wait(ready, until) }
 
 func (p *process) Go(task func()) {
+	if store := task; storesPortion(task) {
+		task = func() {
+			p.delayPortion()
+			store()
+		}
+	}
 	if p.w.start(p, task); p.loop == nil {
 		p.loop = p.w.tasks[len(p.w.tasks)-1]
 	}

@@ -14,6 +14,10 @@ const (
 	OnlyLastRewritten Bug = "unproven writes in the Raft log not rewritten"
 	// AnsweredOutOfOrder: a node acknowledges a write of the Raft log while an earlier one is in flight.
 	AnsweredOutOfOrder Bug = "write of the Raft log acknowledged out of order"
+	// FillingSkipped: a segment loses bytes of which the Raft log has only an outline.
+	FillingSkipped Bug = "Raft log not filled"
+	// OutlineAheadOfSegment: the Raft log refers to bytes that their segment has not synced.
+	OutlineAheadOfSegment Bug = "segment of an outlined entry not synced"
 	// CommittedAlone: a proposal is answered when the leader alone has it.
 	CommittedAlone Bug = "acknowledged without a majority"
 	// TermIgnored: a proposal that waits while the term ends is answered as committed.
@@ -36,4 +40,5 @@ const (
 // faults in a certain order, and single stories find them.
 var Clustered = []Bug{
 	RaftLogUnsynced, CommittedAlone, TermIgnored, PromotedEarly, CopySkipped, CommitAssumed, AppliedAhead,
+	FillingSkipped, OutlineAheadOfSegment,
 }
