@@ -28,10 +28,11 @@ import (
 
 // survivor is what would be left if all other nodes were lost at some moment.
 type survivor struct {
-	name   string
-	files  *vfs.Mem
-	bucket *membucket.Bucket   // nil: the cluster has none
-	shown  map[partition]int64 // the ends of the partitions that the node had shown
+	name    string
+	files   *vfs.Mem
+	bucket  *membucket.Bucket   // nil: the cluster has none
+	shown   map[partition]int64 // the ends of the partitions that the node had shown
+	records map[place]fact      // of the ledger of its cluster
 	// excused is set if the node had no whole state to return to, so that the detach may report a loss instead.
 	excused  bool
 	readOnly bool // its disk cannot be written, so it needs a backup
@@ -57,6 +58,7 @@ const survivorsMax = 4
 func (w *world) survive(m *machine) *survivor {
 	s := &survivor{name: fmt.Sprintf("node %d at %.4f", m.number, w.now.Sub(epoch).Seconds()), files: m.files.KillClone(), shown: maps.Clone(m.shown)}
 	s.excused = m.tampered || m.rotten || m.wasFull || len(m.shown) == 0 || m.saw(node.EventCopy, takesEntriesFirst)
+	s.records = w.ledger.records
 	s.unsynced = slices.Clone(m.unsynced)
 	if w.chance(0.5) {
 		s.files = m.files.CrashClone(vfs.CrashOptions{Rand: w.rng, KeepUnsynced: w.rng.Float64(), Tear: true})
@@ -207,7 +209,7 @@ func (w *world) checkRescued(s *survivor, store *oncelog.Store) error {
 		}
 		next, changed := ends.LogStart, false
 		err = scan(part, next, s.shown[in], log.ReadOptions{}, func(b batch.Batch, r *batch.Record, _ []index.AbortedTxn) {
-			known, seen := w.ledger.records[place{in, r.Offset}]
+			known, seen := s.records[place{in, r.Offset}]
 			changed = changed || (seen && known != factOf(b, r)) || (r.Offset != next && in.TopicPartition != latest)
 			next = r.Offset + 1
 		})

@@ -129,6 +129,7 @@ func (m *model) loseAllDisks() {
 	w.machines = nil
 	clear(w.ledger.leaders)
 	// The token of a point is recorded after its cut, so the new cluster uses that offset again.
+	w.ledger.records = maps.Clone(w.ledger.records) // The survivors keep those of the old cluster.
 	maps.DeleteFunc(w.ledger.records, func(at place, _ fact) bool { return at.TopicPartition == tier.StatePartition })
 	w.build(3)
 	w.machines[0].files = w.restore(oncelog.RestoreOptions{Store: store})
