@@ -114,13 +114,16 @@ func (h held) PrepareStore(base int64, p *quorum.Portion) bool {
 		return false
 	}
 	p.Path = filepath.Clean(s.Path(segment.KindLog))
-	p.Store = func(stored func()) { l.storePortion(s, p, stored) }
+	p.Store = func(stored func()) {
+		// No append may be waiting to get this error, so the store learns of it here.
+		_ = l.reportError(l.storePortion(s, p, stored))
+	}
 	return true
 }
 
 // storePortion implements quorum.Portion.Store. After an I/O error the log has failed, so that no later sync of the
-// segment counts.
-func (l *Log) storePortion(s *segment.Segment, p *quorum.Portion, stored func()) {
+// segment counts. It returns only that failure.
+func (l *Log) storePortion(s *segment.Segment, p *quorum.Portion, stored func()) error {
 	store := l.writeAhead
 	if l.o.role.Admit(false) == nil {
 		store = l.syncPublished
@@ -128,7 +131,7 @@ func (l *Log) storePortion(s *segment.Segment, p *quorum.Portion, stored func())
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
 	if l.writable() != nil {
-		return
+		return nil
 	}
 	err := s.WithFile(func(f vfs.File) error {
 		err := store(s, f, p)
@@ -140,20 +143,21 @@ func (l *Log) storePortion(s *segment.Segment, p *quorum.Portion, stored func())
 		}
 		return err
 	})
-	l.failUnlessDeclined(err)
+	return l.failUnlessDeclined(err)
 }
 
 // errDeclined reports that a segment does not take a portion, and has not failed.
 var errDeclined = errors.New("the segment does not take the portion")
 
-// failUnlessDeclined disables appends if a portion was not stored because of an I/O error.
-func (l *Log) failUnlessDeclined(err error) {
+// failUnlessDeclined disables appends if a portion was not stored because of an I/O error, and returns that failure.
+func (l *Log) failUnlessDeclined(err error) error {
 	switch {
 	case err == nil, err == errDeclined, errors.Is(err, wal.ErrNotWritten), errors.Is(err, segment.ErrGone):
+		return nil
 	case vfs.IsOutOfFiles(err): // No sync was attempted.
-	default:
-		l.failInFlusher("write", err)
+		return nil
 	}
+	return l.fail("write", err)
 }
 
 // syncPublished makes a leader's portion durable. The caller holds flushMu.

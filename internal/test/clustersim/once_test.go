@@ -290,6 +290,26 @@ func TestOnce_EntryIsWholeIfTheSegmentDeclines(t *testing.T) {
 	}
 }
 
+// Until the term ends, a transaction would wait for its marker in the failed partition.
+func TestOnce_FailedSyncEndsTheTermAtOnce(t *testing.T) {
+	play(t, func(w *world) {
+		m, p := writingOnce(w)
+		leader := w.leader()
+		leader.failSyncIn(syncingOwn)
+		first, second := p.next(events[0], "", 100), p.next(events[1], "", 100)
+		_, err := once(leader, func(s *oncelog.Store) (oncelog.Appended, error) {
+			_, _ = first.send(s) // deliver checks the outcome
+			return second.send(s)
+		})
+		if !errors.Is(err, oncelog.ErrNotLeader) {
+			w.fail("an append to another partition returns %v, want ErrNotLeader", err)
+		}
+		p.deliver(first)
+		p.deliver(second)
+		m.check()
+	})
+}
+
 // The node stops, because no later sync of that file counts. The segment is unchanged, so the next start fills again.
 func TestOnce_SyncOfAFillingFails(t *testing.T) {
 	sample.Slow(t)
