@@ -130,13 +130,18 @@ type spyFile struct {
 	spy *spy
 }
 
-func (f spyFile) StartSync(_, _ int64) error                { return f.spy.record("StartSync") }
 func (f spyFile) CheckOrphan() error                        { return f.spy.record("CheckOrphan") }
 func (f spyFile) SetModified(time.Time) error               { return f.spy.record("SetModified") }
 func (f spyFile) OpenWindow(_, _ int64) (vfs.Window, error) { return nil, f.spy.record("OpenWindow") }
 func (f spyFile) SendFile(uintptr, int64, int) (int, error) { return 0, f.spy.record("SendFile") }
 
-// SyncRange succeeds, because a Guard would refuse all later syncs.
+// StartSync succeeds, because a Guard would refuse all later syncs.
+func (f spyFile) StartSync(_, _ int64) error {
+	_ = f.spy.record("StartSync")
+	return nil
+}
+
+// SyncRange succeeds for the same reason.
 func (f spyFile) SyncRange(_, _ int64) error {
 	_ = f.spy.record("SyncRange")
 	return nil
