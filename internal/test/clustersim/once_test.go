@@ -10,8 +10,6 @@ import (
 	"testing"
 	"time"
 
-	pb "go.etcd.io/raft/v3/raftpb"
-
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/cluster/node"
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
@@ -475,7 +473,7 @@ func TestOnce_BackupAndHealWithBytesAhead(t *testing.T) {
 		leader, victim, hidden := w.leader(), w.followers()[0], m.newProducer("secret")
 		w.drops = func(_ *process, _ string, message []byte) bool {
 			_, decoded, err := protocol.DecodeMessage(message)
-			return err == nil && decoded.GetType() == pb.MsgAppResp
+			return err == nil && decoded.GetType().String() == "MsgAppResp"
 		}
 		r := hidden.next(events[0], "", 5000)
 		w.start(nil, func() { _, _ = once(leader, r.send) }) // deliver checks the outcome
