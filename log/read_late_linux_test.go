@@ -91,9 +91,9 @@ func TestReadLate_ReleasesOnlyIntactBatches(t *testing.T) {
 // compareLate reads a log that has the batches intact before its damage. It reports whether the damage was found late.
 func compareLate(l *Log, intact []byte) (late bool, err error) {
 	f, err := l.Read(0, lateCommitted)
-	defer f.Close()
 	var got []byte
 	if err == nil {
+		defer f.Close()
 		got, err = released(f)
 		late = err != nil
 	}
