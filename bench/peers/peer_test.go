@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"os"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -196,8 +197,8 @@ func TestRound_CountsWhatWouldSurvive(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if bytesPassed() == 0 {
-		t.Skip("this system does not count the bytes that a process writes")
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux counts the bytes that a process writes")
 	}
 	p := &process{peer: &peer{}}
 	if err := p.add(&w, &a); err != nil {
