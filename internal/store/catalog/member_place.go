@@ -35,10 +35,22 @@ func (m *Member) Portions(entries [][]byte, least int64) (portions []quorum.Port
 	})
 	for _, p := range slices.DeleteFunc(all, func(p placed) bool { return p.Size < least }) {
 		if own(p.log).PrepareStore(p.segment, &p.Portion) {
-			portions = append(portions, p.Portion)
+			portions = append(portions, m.counted(p.Portion))
 		}
 	}
 	return portions
+}
+
+// counted returns a portion that counts as written once when its segment has taken it.
+func (m *Member) counted(p quorum.Portion) quorum.Portion {
+	store := p.Store
+	p.Store = func(stored func()) {
+		store(func() {
+			m.placed.Add(p.Size)
+			stored()
+		})
+	}
+	return p
 }
 
 // eachFrame calls do for the frames of the entries whose partitions are open. It leaves malformed entries to Apply.

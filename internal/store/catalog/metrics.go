@@ -35,10 +35,14 @@ func (c *Catalog) CheckpointWrites() int64 {
 	return c.checkpoints.Writes
 }
 
-// JournalStats returns the counts of the commit journal, which are zero if it is not running.
+// JournalStats returns the counts of the commit journal, which are zero if it is not running. On a node of a cluster,
+// the portions that bypass the Raft log count as referred.
 func (c *Catalog) JournalStats() (stats wal.Stats) {
 	if j := c.journal(); j != nil {
 		stats = j.Stats()
+	}
+	if c.member != nil {
+		stats.Referred += c.member.placed.Load()
 	}
 	return stats
 }

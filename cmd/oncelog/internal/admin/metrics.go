@@ -136,7 +136,7 @@ func (e exposition) store(c *counters) {
 	e.number("oncelog_journal_flushes_total", counter, "Flushes of the commit journal.", float64(m.JournalFlushes))
 	e.number("oncelog_sync_seconds", gauge,
 		"Average time of recent syncs of the journal or the Raft log, or of segments if neither is in use. It is 0 after two minutes without a sync.", m.SyncTime.Seconds())
-	e.number("oncelog_written_once_bytes_total", counter, "Bytes of buffered batches that bypassed the journal.",
+	e.number("oncelog_written_once_bytes_total", counter, "Bytes of buffered batches that bypassed the journal or the Raft log.",
 		float64(m.WrittenOnceBytes))
 	e.number("oncelog_no_space_total", counter, "Appends refused because the disk was full.", float64(m.NoSpace))
 	e.number("oncelog_stalled", gauge, "Partitions and transactions with an operation that takes longer than 5 s.", float64(m.Stalled))
