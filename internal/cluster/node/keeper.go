@@ -290,8 +290,13 @@ func (k *keeper) beginFollowing() error {
 func (k *keeper) apply(from, to uint64) error {
 	entries, shares, err := k.log.Read(from, to+1, applyBytes)
 	defer shares.Release()
+	damage, isDamaged := errors.AsType[*raftlog.EntryError](err)
+	if isDamaged && k.awaitsMending(damage) {
+		k.tasks.wait(k.keeping, k.keeper, k.tasks.now().Add(mendPause/3))
+		return nil
+	}
 	if err != nil { // the store will be copied, or the log is begun again
-		if damage, ok := errors.AsType[*raftlog.EntryError](err); ok {
+		if isDamaged {
 			k.inLoop(k.keeping, func(l *loop) { l.discard(damage) })
 		}
 		k.tasks.sleep(k.keeping, tickInterval/10)

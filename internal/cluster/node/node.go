@@ -24,6 +24,7 @@ type Node struct {
 	log     *raftlog.Log
 	inbox   *inbox
 	keeper  bell
+	mender  bell
 	pace    *pacer // of the copies that this node sends
 	idle    idleStreams
 	done    chan struct{} // closed when all files are
@@ -49,6 +50,7 @@ type Node struct {
 	// Guarded by mu.
 	progress progress
 	holding  holding
+	mending  mending
 	opening  *opening // nil: the store is not open
 	nextRead *read    // for which the loop has not asked yet
 	info     []byte
@@ -109,7 +111,7 @@ func Open(dir string, o Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &Node{o: o, tasks: tasks{o.Scheduler}, dir: d, inbox: box, keeper: newBell(),
+	n := &Node{o: o, tasks: tasks{o.Scheduler}, dir: d, inbox: box, keeper: newBell(), mender: newBell(),
 		done: make(chan struct{}), info: slices.Clone(o.Info), holding: holding{state: StateWaiting, free: -1, workers: 2}}
 	n.pace = newPacer(o.CopyBytesPerSecond, n.tasks.now)
 	n.log = newLog(d, o.LogFileBytes, n.awaitFile, func(err error) { n.stop(err) })

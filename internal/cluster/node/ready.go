@@ -213,7 +213,11 @@ func (s storage) InitialState() (*pb.HardState, *pb.ConfState, error) {
 // Entries gives up old entries that cannot be read: a member that needs them gets a copy.
 func (s storage) Entries(lo, hi, bytesMax uint64) ([]*pb.Entry, error) {
 	entries, err := s.l.log.Entries(lo, hi, bytesMax)
-	if damage, ok := errors.AsType[*raftlog.EntryError](err); ok && s.l.discard(damage) || errors.Is(err, raftlog.ErrTrimmed) {
+	damage, isDamaged := errors.AsType[*raftlog.EntryError](err)
+	if isDamaged && s.l.awaitsMending(damage) {
+		return nil, errMending
+	}
+	if isDamaged && s.l.discard(damage) || errors.Is(err, raftlog.ErrTrimmed) {
 		return nil, raft.ErrCompacted
 	}
 	for _, e := range entries {

@@ -24,7 +24,8 @@ type request struct {
 	From     int32             `json:"from"`
 	Node     int32             `json:"node,omitempty"`
 	Address  string            `json:"address,omitempty"`
-	Index    uint64            `json:"index,omitempty"` // that the source of a copy must have applied
+	Index    uint64            `json:"index,omitempty"` // that the source of a copy must have applied, or of kindEntry
+	Term     uint64            `json:"term,omitempty"`  // of kindEntry
 	More     bool              `json:"more,omitempty"`  // further calls may follow on the stream
 
 	Partition replica.PartitionKey `json:"partition,omitzero"` // of kindSettled
@@ -222,6 +223,8 @@ func (n *Node) serve(raw protocol.Stream) error {
 		return n.serveCopy(s, r)
 	case kindSettled:
 		return n.serveSettled(s, r)
+	case kindEntry:
+		return n.serveEntry(s, r)
 	case kindCall:
 		return n.serveCalls(s, r)
 	case kindAdd, kindRemove, kindTransfer, kindUpgrade:

@@ -102,10 +102,53 @@ func (l *Log) fillFile(f *file, due []*outline) error {
 	if due = slices.DeleteFunc(slices.Clone(due), (*outline).isDone); len(due) == 0 || x.failure != nil {
 		return x.failure
 	}
+	return l.fillLocked(f, due, l.assemble)
+}
+
+// Mend fills a damaged outlined entry with its data from another node. Any goroutine may call it. It returns ErrTrimmed
+// if the log has no such entry any more, and an error if the data is not that of the entry.
+func (l *Log) Mend(id ID, data []byte) error {
+	o := l.outlineOf(id)
+	if o == nil {
+		return ErrTrimmed
+	}
+	if len(data) != int(o.slot.size) || o.check(data) != nil {
+		return fmt.Errorf("the data is not that of entry %d", id.Index)
+	}
+	defer l.releasePins()
+	x := &l.filler
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.failure != nil {
+		return x.failure
+	}
+	return l.fillLocked(o.file, []*outline{o}, func(_ *outline, b []byte) error {
+		copy(b, data)
+		return nil
+	})
+}
+
+// outlineOf returns nil unless the log has an entry, and that is outlined.
+func (l *Log) outlineOf(id ID) *outline {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if term, ok := l.termLocked(id.Index); !ok || term != id.Term || id.Index == l.base.Index {
+		return nil
+	}
+	f, _ := l.fileOfLocked(id.Index)
+	return f.slot(id.Index).outline
+}
+
+// source fills a buffer with the data of an entry.
+type source func(o *outline, data []byte) error
+
+// fillLocked fills some entries of one file from a source. The caller holds filler.mu, and no filling has failed.
+func (l *Log) fillLocked(f *file, due []*outline, from source) error {
+	x := &l.filler
 	if cause := f.unsettled.Load(); cause != nil {
 		return *cause
 	}
-	err := l.writePlaces(f, due)
+	err := l.writePlaces(f, due, from)
 	switch {
 	case f.isGone.Load(): // It may have been closed or deleted meanwhile.
 		return nil
@@ -121,7 +164,7 @@ func (l *Log) fillFile(f *file, due []*outline) error {
 
 // writePlaces makes the data of some entries durable in their places. An entry that is damaged in both of its forms
 // has nothing left to lose. It keeps its pins, because a repair of the segment may make it whole again.
-func (l *Log) writePlaces(f *file, due []*outline) (err error) {
+func (l *Log) writePlaces(f *file, due []*outline, from source) (err error) {
 	out, err := l.openPlaces(f)
 	if err != nil {
 		return err
@@ -134,7 +177,7 @@ func (l *Log) writePlaces(f *file, due []*outline) (err error) {
 
 	var filled []*outline
 	for _, o := range due {
-		isFilled, err := l.writePlace(out, o)
+		isFilled, err := writePlace(out, o, from)
 		if err != nil {
 			return err
 		}
@@ -153,10 +196,10 @@ func (l *Log) writePlaces(f *file, due []*outline) (err error) {
 }
 
 // writePlace writes the data of an entry into its place, and reports whether the place has it.
-func (l *Log) writePlace(out *placeWriter, o *outline) (bool, error) {
+func writePlace(out *placeWriter, o *outline, from source) (bool, error) {
 	buffer := bufpool.Get(int(o.slot.size))
 	defer bufpool.Put(buffer)
-	err := l.assemble(o, buffer.B)
+	err := from(o, buffer.B)
 	if err == nil {
 		return true, out.write(padded(buffer.B), o.slot.pos)
 	}

@@ -151,6 +151,18 @@ func (l *Log) segmentName(path string) string {
 	return filepath.Join(filepath.Dir(l.dir), filepath.FromSlash(path))
 }
 
+// segmentsOf returns the names of the files to which an entry refers. o may be nil.
+func (l *Log) segmentsOf(o *outline) (names []string) {
+	if o == nil {
+		return nil
+	}
+	for _, e := range o.extents {
+		names = append(names, l.segmentName(e.path))
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
 // errWrongData reports that a form of an entry is incomplete, or has a wrong checksum.
 var errWrongData = errors.New("bytes are missing or wrong")
 

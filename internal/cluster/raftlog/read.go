@@ -2,6 +2,7 @@ package raftlog
 
 import (
 	"fmt"
+	"strings"
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
@@ -22,14 +23,18 @@ func weight(e *pb.Entry) int { return len(e.Data) + entryWeight }
 
 // EntryError reports an entry that cannot be read. It wraps ErrDamaged.
 type EntryError struct {
-	Index uint64
-	File  string
-	Err   error // of the read; nil: bytes are missing or wrong
+	ID
+	File     string
+	Segments []string // to which the entry refers; with some, Mend can repair it
+	Err      error    // of the read; nil: bytes are missing or wrong
 }
 
 func (e *EntryError) Error() string {
 	if e.Err != nil {
 		return fmt.Sprintf("%v: entry %d: %v", ErrDamaged, e.Index, e.Err)
+	}
+	if len(e.Segments) > 0 {
+		return fmt.Sprintf("%v: entry %d in %s has lost batches that it keeps in %s", ErrDamaged, e.Index, e.File, strings.Join(e.Segments, " and "))
 	}
 	return fmt.Sprintf("%v: entry %d in %s has a wrong checksum", ErrDamaged, e.Index, e.File)
 }
@@ -117,7 +122,7 @@ func (l *Log) readFile(f *file, lo uint64, slots []slot, bytesMax uint64, pooled
 	defer l.mu.Unlock()
 	if lo > l.base.Index && lo <= l.last.Index {
 		if now, _ := l.fileOfLocked(lo); now == f {
-			return nil, nil, &EntryError{Index: lo, File: f.Name(), Err: err}
+			return nil, nil, &EntryError{ID: ID{lo, slots[0].term}, File: f.Name(), Segments: l.segmentsOf(outline), Err: err}
 		}
 	}
 	return nil, nil, ErrTrimmed // the file was closed or used again meanwhile

@@ -183,6 +183,11 @@ func TestOnce_RaftLogHasNoCopy(t *testing.T) {
 			m, _ := running3(w)
 			m.newProducer("secret").write(events[0], "", 5000)
 			m.check()
+			for _, p := range w.processes() {
+				if counted := p.node.Role().Store.Metrics().WrittenOnceBytes; (counted >= 5000) != (copies == 0) {
+					w.fail("at level %d, node %d counts %d bytes as written once", level, p.machine.number, counted)
+				}
+			}
 			if got := len(w.filesWith(secret)) - len(w.segmentsWith(secret)); got != copies || (w.counts.Outlines > 0) != (copies == 0) {
 				w.fail("at level %d, %d Raft logs have the record, and %d writes had outlines", level, got, w.counts.Outlines)
 			}
@@ -406,58 +411,6 @@ func TestOnce_LaggingFollowerGetsOutlinedEntries(t *testing.T) {
 			w.fail("the node has caught up with %d reads of segments, or with a filling or a copy", reads)
 		}
 		c.checkAll()
-	})
-}
-
-// Each node has a flipped bit in another batch, of which its Raft log has no copy.
-func TestOnce_FlippedBitsCostNoVote(t *testing.T) {
-	sample.Slow(t)
-	for name, end := range map[string]func(*process){"stop": (*process).stop, "kill": (*process).kill, "power loss": (*process).cutPower} {
-		t.Run(name, func(t *testing.T) {
-			play(t, func(w *world) {
-				w.portionBytes = 1
-				m, p := running3(w)
-				p.writeSome(6)
-				w.sleep(4 * time.Second) // until each store has made a checkpoint
-				for _, victim := range w.processes() {
-					end(victim)
-				}
-				for i, victim := range w.machines {
-					stored := w.storedBatches(victim, events[0])
-					b := stored[len(stored)-1-i]
-					w.flipAt(victim, b.file, b.pos+b.size-1)
-				}
-				w.startAll()
-				p.write(events[1], "", 100)
-				m.readEverywhere()
-				m.check()
-				m.check() // The first one may have found damage.
-				if w.counts.DroppedReplicas > 0 {
-					w.fail("a node has given up its vote")
-				}
-			})
-		})
-	}
-}
-
-// The node needs the damaged entry after its crash, so it gets a copy instead.
-func TestOnce_FlippedBitAboveTheCheckpoint(t *testing.T) {
-	play(t, func(w *world) {
-		m, p := writingOnce(w)
-		p.writeSlowly(1, events[0], "", 100)
-		m.newProducer("secret").write(events[0], "", 100)
-		w.sleep(time.Second)
-		victim := w.followers()[0].machine
-		for _, p := range w.processes() {
-			p.cutPower()
-		}
-		name := w.list(victim, events[0].String())[0]
-		w.flipAt(victim, name, int64(strings.Index(contents(w, victim.files, dir)[name], secret)))
-		w.startAll()
-		m.check()
-		if !victim.saw(node.EventDamage, "a copy of the store replaces") || w.counts.DroppedReplicas > 0 {
-			w.fail("the node has not found the damage, or has given up its vote")
-		}
 	})
 }
 

@@ -1,0 +1,152 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/cluster/raftlog"
+	"github.com/oncelog/oncelog/internal/cluster/replica"
+)
+
+// An entry that refers to a damaged segment cannot be read. Giving it up for a copy of the store would need a node that
+// serves, and after a crash of all nodes each may lack another entry. The node therefore mends the entry: it asks the
+// others for it, which they can answer from their Raft logs without a leader or a store.
+//
+// One rule decides when such an entry is given up instead: a store that serves must have applied it. That is the node's
+// own store, or, after no node has sent the entry, another one. Until then the keeper waits, and Raft rests if it needs
+// the entry.
+
+// kindEntry is the request for an entry of the Raft log. A frame with its data follows the reply.
+const kindEntry = "entry"
+
+// mendPause is how long a node waits after no other node has sent an entry. The others can elect a leader meanwhile.
+const mendPause = 3 * time.Second
+
+// lacksEntry is what the node waits for while Raft rests for that reason.
+const lacksEntry = "an intact copy of an entry of its Raft log"
+
+// errMending reports that Raft needs an entry that is being mended.
+var errMending = errors.New("an entry of the Raft log is being repaired")
+
+// mending is what the keeper and the loop share with the task that mends. Node.mu guards it.
+type mending struct {
+	wanted  *raftlog.EntryError // nil: there is nothing to do
+	givenUp raftlog.ID
+}
+
+// awaitsMending reports whether a damaged entry must be waited for, and then has it mended.
+func (n *Node) awaitsMending(damage *raftlog.EntryError) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if len(damage.Segments) == 0 || damage.Index <= n.holding.applied || damage.ID == n.mending.givenUp {
+		return false
+	}
+	if w := n.mending.wanted; w == nil || damage.Index <= w.Index { // The store needs the earlier one first.
+		n.mending.wanted = damage
+		n.mender.ring()
+	}
+	return true
+}
+
+// restForMending ends Raft until an entry is mended, or it is time to look for it again.
+func (l *loop) restForMending() {
+	l.rest()
+	l.resumeAt = l.tasks.now().Add(mendPause)
+	l.lacks = lacksEntry
+}
+
+// endRestForMending has the next tick start Raft again.
+func (l *loop) endRestForMending() {
+	if l.raft == nil && l.lacks == lacksEntry {
+		l.resumeAt = l.now
+	}
+}
+
+// mendWanted makes one attempt to mend the entry that was last asked for. Those who need it ask again.
+func (n *Node) mendWanted() error {
+	n.mu.Lock()
+	damage := n.mending.wanted
+	n.mu.Unlock()
+	if damage == nil {
+		return nil
+	}
+	isMended := n.mend(damage)
+	isGivenUp := !isMended && n.isAppliedElsewhere(damage.Index)
+
+	n.mu.Lock()
+	if n.mending.wanted.ID == damage.ID {
+		n.mending.wanted = nil
+	}
+	if isGivenUp {
+		n.mending.givenUp = damage.ID
+	}
+	n.mu.Unlock()
+	if isMended || isGivenUp {
+		n.keeper.ring()
+		n.inbox.post((*loop).endRestForMending)
+		return nil
+	}
+	n.inbox.post(func(l *loop) {
+		l.warn(EventDamage, fmt.Sprintf("node %d waits for another node to send an entry: %v. Start all nodes. If that lasts, "+
+			"stop them, run 'oncelog cluster detach' on a copy of each directory, and start a new cluster from the one with the most records", l.o.Node, damage))
+	})
+	n.tasks.sleep(n.running, mendPause/3)
+	return nil
+}
+
+// mend asks the other nodes for an entry until one has it, and reports whether the log no longer lacks it.
+func (n *Node) mend(damage *raftlog.EntryError) bool {
+	for _, m := range n.Status().Members {
+		if m.Node == n.o.Node || !m.Alive {
+			continue
+		}
+		data, err := n.askEntry(m.Node, damage.ID)
+		if err == nil {
+			leave := n.tasks.alone()
+			err = n.log.Mend(damage.ID, data)
+			leave()
+		}
+		if err == nil {
+			n.event(EventDamage, "node %d has repaired an entry from node %d: %v", n.o.Node, m.Node, damage)
+		}
+		if err == nil || errors.Is(err, raftlog.ErrTrimmed) {
+			return true
+		}
+	}
+	return false
+}
+
+// isAppliedElsewhere reports whether another node serves, and could send a copy that has an entry.
+func (n *Node) isAppliedElsewhere(index uint64) bool {
+	for _, m := range n.Status().Members {
+		if m.Node != n.o.Node && m.Alive && serves(m.State) && m.Applied >= index {
+			return true
+		}
+	}
+	return false
+}
+
+func (n *Node) askEntry(node int32, id raftlog.ID) ([]byte, error) {
+	s, err := n.dial(n.running, node)
+	if err != nil {
+		return nil, err
+	}
+	defer s.close()
+	if _, err := s.begin(n.signed(request{Kind: kindEntry, Index: id.Index, Term: id.Term})); err != nil {
+		return nil, err
+	}
+	return s.read(nil, replica.EntryBytesMax)
+}
+
+func (n *Node) serveEntry(s *stream, r request) error {
+	entries, shares, err := n.log.Read(r.Index, r.Index+1, 0)
+	defer shares.Release()
+	if err == nil && entries[0].GetTerm() != r.Term {
+		err = fmt.Errorf("node %d has entry %d of another term", n.o.Node, r.Index)
+	}
+	if sendErr := s.writeJSON(replyOf(err)); sendErr != nil || err != nil {
+		return sendErr
+	}
+	return s.write(entries[0].Data)
+}

@@ -1,0 +1,141 @@
+package clustersim
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/cluster/node"
+	"github.com/oncelog/oncelog/internal/test/sample"
+)
+
+// flipText damages the first segment of events[0] on a machine that is down, in the record with some text.
+func (w *world) flipText(m *machine, text string) {
+	name := w.list(m, events[0].String())[0]
+	at := strings.Index(contents(w, m.files, dir)[name], text)
+	if at < 0 {
+		w.fail("node %d does not have %q", m.number, text)
+	}
+	w.flipAt(m, name, int64(at))
+}
+
+func (w *world) cutAllPower() {
+	for _, p := range w.processes() {
+		p.cutPower()
+	}
+}
+
+// Each node has a flipped bit in another batch, of which its Raft log has no copy. Without a checkpoint, each node
+// needs that entry again after its crash.
+func TestOnce_FlippedBitsCostNoVote(t *testing.T) {
+	sample.Slow(t)
+	for name, end := range map[string]func(*process){"stop": (*process).stop, "kill": (*process).kill, "power loss": (*process).cutPower} {
+		for _, checkpoints := range []bool{true, false} {
+			t.Run(fmt.Sprint(name, "/checkpoints=", checkpoints), func(t *testing.T) {
+				play(t, func(w *world) {
+					start := writingOnce
+					if checkpoints {
+						w.portionBytes, start = 1, running3
+					}
+					m, p := start(w)
+					p.writeSlowly(1, events[0], "", 100)
+					for _, victim := range w.machines {
+						m.newProducer(fmt.Sprint("flipped", victim.number)).writeSlowly(2, events[0], "", 100)
+					}
+					w.sleep(4 * time.Second)
+					for _, victim := range w.processes() {
+						end(victim)
+					}
+					for _, victim := range w.machines {
+						w.flipText(victim, fmt.Sprint("flipped", victim.number))
+					}
+					w.startAll()
+					p.write(events[1], "", 100)
+					m.readEverywhere()
+					m.check()
+					m.check() // The first one may have found damage.
+					if w.counts.DroppedReplicas > 0 {
+						w.fail("a node has given up its vote")
+					}
+					for _, victim := range w.machines {
+						if isMended := victim.saw(node.EventDamage, "has repaired an entry"); isMended != (!checkpoints && name != "stop") {
+							w.fail("node %d has repaired an entry: %v", victim.number, isMended)
+						}
+					}
+				})
+			})
+		}
+	}
+}
+
+// Only the victim and its partner have an entry, and the victim's copy is damaged. It waits for the partner, and
+// afterwards the cluster can do without that node.
+func TestOnce_DamagedEntryIsMended(t *testing.T) {
+	for _, victimLeads := range []bool{true, false} {
+		t.Run(fmt.Sprint("leader=", victimLeads), func(t *testing.T) {
+			play(t, func(w *world) {
+				c := newPair(w, victimLeads)
+				c.newProducer("secret").write(events[0], "", 100)
+				w.sleep(time.Second)
+				w.cutAllPower()
+				w.flipText(c.victim, secret)
+				w.boot(c.victim)
+				w.boot(c.away)
+				w.sleep(15 * time.Second)
+				if !c.victim.saw(node.EventDamage, "waits for another node to send an entry") {
+					w.fail("the node does not say what it waits for")
+				}
+
+				w.boot(c.partner)
+				w.await(time.Minute, "the entry is repaired", func() bool { return c.victim.saw(node.EventDamage, "has repaired an entry") })
+				c.restartWithoutPartner()
+				c.checkAll()
+			})
+		})
+	}
+}
+
+// The damaged entry is the last one, so the node does not know that it is committed, and Raft itself must read it.
+func TestOnce_RaftRestsForADamagedEntry(t *testing.T) {
+	play(t, func(w *world) {
+		c := newPair(w, false)
+		p := c.newProducer("secret")
+		isSent := false
+		w.drops = func(_ *process, to string, message []byte) bool {
+			isLost := isSent && to == c.victim.process.address
+			isSent = isSent || to == c.victim.process.address && bytes.Contains(message, []byte(secret))
+			return isLost
+		}
+		p.write(events[0], "", 100)
+		w.sleep(300 * time.Millisecond) // until a mark proves the write
+		w.drops = nil
+		w.cutAllPower()
+		w.flipText(c.victim, secret)
+		w.boot(c.victim)
+		w.boot(c.away)
+		w.await(time.Minute, "the node waits for the entry", func() bool { return c.victim.saw(node.EventDamage, "waits for another node") })
+		w.await(time.Minute, "Raft rests", func() bool { return c.victim.saw(node.EventWaiting, "an intact copy of an entry") })
+		c.checkAll()
+	})
+}
+
+// The other nodes have applied and trimmed the damaged entry, so the node gets a copy instead.
+func TestOnce_DamagedEntryIsGivenUpForACopy(t *testing.T) {
+	play(t, func(w *world) {
+		m, p := writingOnce(w)
+		p.writeSlowly(1, events[0], "", 100)
+		m.newProducer("secret").write(events[0], "", 100)
+		w.sleep(time.Second)
+		victim := w.followers()[0].machine
+		victim.process.cutPower()
+		w.flipText(victim, secret)
+		p.writeSlowly(40, events[1], "", 30<<10)
+		w.boot(victim)
+		m.check()
+		if victim.saw(node.EventDamage, "has repaired an entry") || victim.process.node.Status().Copies == 0 || w.counts.DroppedReplicas > 0 {
+			w.fail("the node has got no copy, or has given up its vote")
+		}
+	})
+}
