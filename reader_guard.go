@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/claim"
 )
 
 // readerGuard refuses calls on a Reader that overlap. The zero value is that of an unused reader.
@@ -18,7 +19,7 @@ import (
 //
 // The guard is not a mutex, because a read can wait for ever.
 type readerGuard struct {
-	taken      atomic.Bool
+	taken      claim.Flag
 	overlapped atomic.Bool // a call was refused, so several goroutines use the reader
 	closeMu    sync.Mutex  // held while Close has the guard
 }
@@ -30,7 +31,7 @@ var (
 )
 
 // take takes the guard if it is free, and reports whether it did.
-func (g *readerGuard) take() bool { return g.taken.CompareAndSwap(false, true) }
+func (g *readerGuard) take() bool { return g.taken.Take() }
 
 // takeAfterClose does the same as take, but first waits for a Close that has the guard.
 func (g *readerGuard) takeAfterClose() bool {
@@ -40,7 +41,7 @@ func (g *readerGuard) takeAfterClose() bool {
 }
 
 // release frees the guard.
-func (g *readerGuard) release() { g.taken.Store(false) }
+func (g *readerGuard) release() { g.taken.Release() }
 
 // enter takes the guard of an open reader. Call leave unless it returns an error.
 func (r *Reader) enter() error {
@@ -98,10 +99,10 @@ func (r *Reader) beginLoop() (*readerLoop, error) {
 	return l, nil
 }
 
-// pause releases the guard before the body of a loop runs.
+// pause releases the guard before the body of a loop runs. A Close that still finds it taken is completed after the body.
 func (r *Reader) pause(l *readerLoop) {
 	l.hasGuard = false
-	r.guard.release()
+	r.guard.taken.ReleaseSoon()
 }
 
 // resume takes the guard again after the body. If it cannot, end the loop with the error of refusal.
