@@ -17,11 +17,17 @@ import (
 // the package comment.
 
 const (
-	// portionBytesMin is the size from which a sync of a segment costs less than a second copy, on a fast disk.
+	// portionBytesMin is the size from which a sync of a segment costs less than a second copy, on a disk with fast syncs.
 	portionBytesMin = 256 << 10
 	// portionTime is the time in which a modest disk writes that much. The syncs of one segment do not overlap, so on a
 	// disk whose syncs take longer, a portion must be larger by that factor.
 	portionTime = time.Millisecond
+	// On a disk with a high rate, the second copy is cheap, and the syncs cost more processor time than they save. A
+	// portion must therefore also have what the disk writes in copyTime. From portionBytesEnough on, it pays at any rate.
+	copyTime           = 2 * time.Millisecond
+	portionBytesEnough = 768 << 10
+	// rateBytes is about how many of the newest bytes count for the rate of the disk.
+	rateBytes = 64 << 20
 	// portionsMax is the number of segments that one write syncs at most.
 	portionsMax = 32
 	// portionWaitMax is how long a write waits for its segments after its own sync. A partition that hangs therefore
@@ -42,6 +48,10 @@ type bulk struct {
 	shortest, earlier time.Duration
 	syncs             int
 
+	// The sums of the large writes, in which older ones count less.
+	largeBytes int64
+	largeTime  time.Duration
+
 	overdue atomic.Int32 // writes whose portions are still being stored after their end
 }
 
@@ -50,18 +60,28 @@ func (b *bulk) init(d *replica.Dir) {
 	b.tuned = vfs.TuningOf(d.FS()).PortionBytes
 }
 
-// noteSync records the time of a write and its sync. A large write can only show that the latency is lower.
+// noteSync records the time of a write and its sync. A large write shows the rate, and at most that the latency is lower.
 func (b *bulk) noteSync(took time.Duration, bytes int64) {
 	if b.syncs == 0 {
 		b.earlier, b.shortest = took, took
 	}
 	b.shortest = min(b.shortest, took)
 	if bytes >= portionBytesMin {
+		b.noteLarge(took, bytes)
 		return
 	}
 	if b.syncs++; b.syncs%latencySyncs == 0 {
 		b.earlier, b.shortest = b.shortest, took
 	}
+}
+
+func (b *bulk) noteLarge(took time.Duration, bytes int64) {
+	if b.largeBytes >= rateBytes {
+		b.largeBytes /= 2
+		b.largeTime /= 2
+	}
+	b.largeBytes += bytes
+	b.largeTime += took
 }
 
 // least returns the size from which a portion is written once.
@@ -70,7 +90,10 @@ func (b *bulk) least() int64 {
 		return b.tuned
 	}
 	latency := max(min(b.shortest, b.earlier), portionTime)
-	return int64(portionBytesMin * latency.Seconds() / portionTime.Seconds())
+	forLatency := portionBytesMin * latency.Seconds() / portionTime.Seconds()
+	rate := float64(b.largeBytes) / max(b.largeTime, time.Microsecond).Seconds()
+	forRate := min(rate*copyTime.Seconds(), portionBytesEnough)
+	return int64(max(forLatency, forRate))
 }
 
 // portionsOf returns the portions of a write of so many bytes that should go to the segments instead.
