@@ -12,15 +12,15 @@ import (
 	"github.com/oncelog/oncelog/bench"
 )
 
-// workloads are the measurements of the demonstration. All use records of 1 KiB.
+// workloads are the measurements of the demonstration. The first is the one with which the README begins.
 var workloads = []struct {
 	name   string
 	config bench.Config
 }{
-	{"Appends that survive a power loss, 64 writers", bench.Config{Workload: bench.Append, Level: "fsync", Writers: 64}},
-	{"Appends that survive a process crash, 1 writer", bench.Config{Workload: bench.Append, Level: "os"}},
+	{"Records of 100 B through one pipeline, exactly once and flushed", bench.Config{Workload: bench.Pipeline, Level: "fsync"}},
+	{"Appends of 1 KiB that survive a power loss, 64 writers", bench.Config{Workload: bench.Append, Level: "fsync", Writers: 64}},
 	{"Transactions that survive a power loss, 64 producers", bench.Config{Workload: bench.Txn, Level: "fsync", Writers: 64}},
-	{"Reads from the page cache, 1 reader", bench.Config{Workload: bench.Read}},
+	{"Reads of 1 KiB batches from the page cache, 1 reader", bench.Config{Workload: bench.Read}},
 }
 
 // measure prints the median rate of each workload. A round lasts at most for the given time.
@@ -30,7 +30,7 @@ func measure(ctx context.Context, out io.Writer, dir string, round time.Duration
 		return err
 	}
 	defer func() { err = errors.Join(err, w.Close(false)) }()
-	fmt.Fprintf(out, "\n3. The engine's speed on this machine, with records of 1 KiB:\n")
+	fmt.Fprintf(out, "\n3. The engine's speed on this machine:\n")
 	var machine bench.Machine
 	busy := false
 	for _, workload := range workloads {
@@ -41,18 +41,26 @@ func measure(ctx context.Context, out io.Writer, dir string, round time.Duration
 			return fmt.Errorf("measure %q: %w", workload.name, err)
 		}
 		machine, busy = report.Machine, busy || report.Others() > bench.BusyShare
-		r := &report.Results[0]
-		rate := number(medianRate(r.Ops, r.Seconds)) + "/s"
-		if c.Workload == bench.Read { // One read returns many records.
-			rate = number(medianRate(r.Bytes, r.Seconds)/1e6) + " MB/s"
-		}
-		fmt.Fprintf(out, "   %-54s %14s\n", workload.name, rate)
+		fmt.Fprintf(out, "   %-64s %14s\n", workload.name, rateOf(c.Workload, report.Results))
 	}
 	fmt.Fprintf(out, "   Measured with %d cores on %s, where one flush takes %.2f ms.\n", machine.Cores, machine.FileSystem, machine.FlushP50/1000)
 	if busy {
 		fmt.Fprintln(out, "   Other programs were busy meanwhile, so an idle machine is faster.")
 	}
 	return nil
+}
+
+// rateOf formats the rate of a workload.
+func rateOf(w bench.Workload, results []bench.Result) string {
+	r := &results[0]
+	switch w {
+	case bench.Read: // One read returns many records.
+		return number(medianRate(r.Bytes, r.Seconds)/1e6) + " MB/s"
+	case bench.Pipeline: // The results begin with the loop by hand, and count transactions.
+		r = &results[slices.IndexFunc(results, func(r bench.Result) bool { return r.Side == "RunPipeline" })]
+		return number(medianRate(r.Bytes, r.Seconds)/int64(r.Config.RecordBytes)) + "/s"
+	}
+	return number(medianRate(r.Ops, r.Seconds)) + "/s"
 }
 
 // medianRate returns the amount per second of the median round, with three significant digits.
