@@ -20,7 +20,6 @@ import (
 var (
 	ErrClosed           = log.ErrClosed                         // the store or partition is closed, or the topic deleted
 	ErrReadOnly         = log.ErrReadOnly                       // opened read-only
-	ErrOwned            = log.ErrOwned                          // the store owns the log, which cannot be closed or frozen separately
 	ErrLocked           = vfs.ErrLocked                         // another process has the directory open
 	ErrNewerFormat      = catalog.ErrNewerFormat                // written by a newer version
 	ErrManifest         = catalog.ErrManifest                   // the manifest is damaged

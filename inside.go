@@ -102,18 +102,25 @@ type nodeStores struct {
 	defaults string // the property that first is configured with
 }
 
-// OpenHeld opens the directory of a cluster node. Without a valid key, it returns ErrOwned.
-//
-// Deprecated: only a store needs this. Programs cannot get a key, and use package cluster.
-func OpenHeld(k owner.Key, dir string, o Options, n catalog.Node) (*nodeStores, error) {
+var (
+	// ErrOwned means that the store owns a log, or a node its store, so that it cannot be closed or frozen separately.
+	ErrOwned = log.ErrOwned
+
+	// OpenHeld opens the directory of a cluster node. Without a valid key, it returns ErrOwned.
+	//
+	// Deprecated: programs cannot get a key, and use package cluster.
+	OpenHeld = openHeld
+)
+
+func openHeld(k owner.Key, dir string, o Options, n catalog.Node) (*nodeStores, error) {
 	if !k.Fits() {
 		return nil, ErrOwned
 	}
-	return openNode(dir, o, n)
+	return storeInside{}.OpenNode(dir, o, n)
 }
 
-// openNode opens the directory of a cluster node.
-func openNode(dir string, o Options, n catalog.Node) (*nodeStores, error) {
+// OpenNode opens the directory of a cluster node. It needs no open store.
+func (storeInside) OpenNode(dir string, o Options, n catalog.Node) (*nodeStores, error) {
 	s, err := open(dir, o, n)
 	if err != nil {
 		return nil, err
@@ -124,7 +131,7 @@ func openNode(dir string, o Options, n catalog.Node) (*nodeStores, error) {
 // Catalog returns the catalog of the stores.
 func (h *nodeStores) Catalog() *catalog.Catalog { return h.first.catalog }
 
-// First returns the store that openNode has opened.
+// First returns the store that OpenNode has opened.
 func (h *nodeStores) First() *Store { return h.first }
 
 // Promote returns the store of a leader, which starts as a store does after a crash: it completes
