@@ -1,14 +1,12 @@
 #!/usr/bin/env bash
 # Copies the manual and the deployment files of a release archive into a directory. An archive has no
-# source code, so links to source files point at the repository, and the Compose files ask for a clone.
+# source code, so links to source files become their paths in a clone, and the Compose files ask for a clone.
 #
 #   scripts/release-files.sh DIR
 set -euo pipefail
 
 to=$(realpath -m "${1:?name the directory}")
 cd "$(dirname "$0")/.."
-repository=https://$(sed -n 's/^module //p' go.mod)
-commit=$(git rev-parse HEAD)
 deploy=cmd/oncelog/deploy
 
 rm -rf "$to"
@@ -23,8 +21,6 @@ cp -R "$to/$deploy" "$to/deploy"
 scripts/dead-links.sh "$to" | while IFS=$'\t' read -r page link; do
 	target=$(realpath -m --relative-to . "$(dirname "$page")/$link")
 	if [[ -e $target ]]; then
-		text=$(<"$to/$page")
-		text=${text//"]($link)"/"]($repository/blob/$commit/$target)"}
-		printf '%s\n' "${text//"]($link#"/"]($repository/blob/$commit/$target#"}" >"$to/$page"
+		sed -i -E "s|\[([^][]*)\]\(${link//./\\.}(#[^)]*)?\)|\1 (\`$target\`)|g" "$to/$page"
 	fi
 done
