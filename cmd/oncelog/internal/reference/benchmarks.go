@@ -118,20 +118,26 @@ func (t *Table) Markdown() string {
 		for _, ratio := range row.Ratios {
 			ratios = append(ratios, ratio.format())
 		}
-		lines = append(lines, tableLine(row.Name, row.formatValues(), ratios))
+		lines = append(lines, t.line(row.Name, row.formatValues(), ratios))
 	}
 	p := &page{}
-	p.table(tableLine("Measurement", t.Columns, t.Ratios), lines, 1)
+	p.table(t.line("Measurement", t.Columns, t.Ratios), lines, 1)
 	return p.String()
 }
 
-// tableLine returns the cells of a line, with each ratio after its pair of values.
-func tableLine(name string, values, ratios []string) []string {
+// line returns the cells of a line, with each ratio after its pair of values. A side that is in several pairs is shown
+// only in the first.
+func (t *Table) line(name string, values, ratios []string) []string {
 	line := []string{name}
-	for i, ratio := range ratios {
-		line = append(line, values[2*i], values[2*i+1], ratio)
+	for i, value := range values {
+		if slices.Index(t.Sides, t.Sides[i]) == i {
+			line = append(line, value)
+		}
+		if i%2 == 1 && i/2 < len(ratios) {
+			line = append(line, ratios[i/2])
+		}
 	}
-	return append(line, values[2*len(ratios):]...)
+	return line
 }
 
 // format returns a ratio, which may be nil, with its range if the rounds differ.
