@@ -162,7 +162,7 @@ func (w *Workers) jobsOf(l *Log) jobs {
 	}
 }
 
-// coarse returns the time in ms with a precision of about a second. Instant the clock
+// coarse returns the time in ms with a precision of about a second. Reading the clock
 // would cost as much as the rest of a small append.
 func (l *Log) coarse() int64 {
 	if l.o.Workers != nil {
