@@ -94,7 +94,7 @@ func (b *benchOutput) showSeries() error {
 const resultsLegend = `
 SIDE is the engine, or a program that it is compared with. MEDIAN and RANGE summarize the rounds, in
 the UNIT of the row. P50_US to MAX_US are percentiles of the time of one operation, in µs. CPU_US is
-the processor time of the whole process for one operation.
+the processor time of the whole process for one operation, which in a pipeline is a transaction.
 `
 
 // compressionNote says which bytes a report with compression counts, and how well they compressed.
