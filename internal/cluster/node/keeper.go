@@ -35,6 +35,8 @@ type keeper struct {
 	sheds     bool      // see setShedding
 	logFullAt time.Time // is the last progress.logFullAt for which the keeper has tried a copy
 
+	awaitsEntry bool // see mend.go
+
 	failedAt     time.Time
 	failPause    time.Duration
 	untriedSince time.Time // when damage was found that no repair was tried for; zero: there is none
@@ -291,7 +293,8 @@ func (k *keeper) apply(from, to uint64) error {
 	entries, shares, err := k.log.Read(from, to+1, applyBytes)
 	defer shares.Release()
 	damage, isDamaged := errors.AsType[*raftlog.EntryError](err)
-	if isDamaged && k.awaitsMending(damage) {
+	k.showMending(isDamaged && k.awaitsMending(damage))
+	if k.awaitsEntry {
 		k.tasks.wait(k.keeping, k.keeper, k.tasks.now().Add(mendPause/3))
 		return nil
 	}

@@ -11,7 +11,8 @@ import (
 
 // An entry that refers to a damaged segment cannot be read. Giving it up for a copy of the store would need a node that
 // serves, and after a crash of all nodes each may lack another entry. The node therefore mends the entry: it asks the
-// others for it, which they can answer from their Raft logs without a leader or a store.
+// others for it, which they can answer from their Raft logs without a leader or a store. If their own copies are damaged
+// too, they send the batches that are left; see raftlog/mend.go.
 //
 // One rule decides when such an entry is given up instead: a store that serves must have applied it. That is the node's
 // own store, or, after no node has sent the entry, another one. Until then the keeper waits, and Raft rests if it needs
@@ -23,8 +24,9 @@ const kindEntry = "entry"
 // mendPause is how long a node waits after no other node has sent an entry. The others can elect a leader meanwhile.
 const mendPause = 3 * time.Second
 
-// lacksEntry is what the node waits for while Raft rests for that reason.
-const lacksEntry = "an intact copy of an entry of its Raft log"
+// lacksEntry is what the node waits for meanwhile.
+const lacksEntry = "another node to send batches that are damaged in its newest records. Start all nodes. If that lasts, stop them, " +
+	"run 'oncelog cluster detach' on a copy of each directory, and start a new cluster from the one with the most records"
 
 // errMending reports that Raft needs an entry that is being mended.
 var errMending = errors.New("an entry of the Raft log is being repaired")
@@ -47,6 +49,17 @@ func (n *Node) awaitsMending(damage *raftlog.EntryError) bool {
 		n.mender.ring()
 	}
 	return true
+}
+
+// showMending makes the status of the node say whether the keeper waits for an entry.
+func (k *keeper) showMending(waits bool) {
+	switch {
+	case waits:
+		k.hold(func(h *holding) { h.trouble = lacksEntry })
+	case k.awaitsEntry:
+		k.hold(func(h *holding) { h.trouble = "" })
+	}
+	k.awaitsEntry = waits
 }
 
 // restForMending ends Raft until an entry is mended, or it is time to look for it again.
@@ -88,14 +101,13 @@ func (n *Node) mendWanted() error {
 		return nil
 	}
 	n.inbox.post(func(l *loop) {
-		l.warn(EventDamage, fmt.Sprintf("node %d waits for another node to send an entry: %v. Start all nodes. If that lasts, "+
-			"stop them, run 'oncelog cluster detach' on a copy of each directory, and start a new cluster from the one with the most records", l.o.Node, damage))
+		l.warn(EventDamage, fmt.Sprintf("node %d has found no node that can complete an entry: %v", l.o.Node, damage))
 	})
 	n.tasks.sleep(n.running, mendPause/3)
 	return nil
 }
 
-// mend asks the other nodes for an entry until one has it, and reports whether the log no longer lacks it.
+// mend asks the other nodes for an entry until it is whole, and reports whether the log no longer lacks it.
 func (n *Node) mend(damage *raftlog.EntryError) bool {
 	for _, m := range n.Status().Members {
 		if m.Node == n.o.Node || !m.Alive {
@@ -140,13 +152,26 @@ func (n *Node) askEntry(node int32, id raftlog.ID) ([]byte, error) {
 }
 
 func (n *Node) serveEntry(s *stream, r request) error {
-	entries, shares, err := n.log.Read(r.Index, r.Index+1, 0)
+	data, shares, err := n.readEntry(raftlog.ID{Index: r.Index, Term: r.Term})
 	defer shares.Release()
-	if err == nil && entries[0].GetTerm() != r.Term {
-		err = fmt.Errorf("node %d has entry %d of another term", n.o.Node, r.Index)
-	}
 	if sendErr := s.writeJSON(replyOf(err)); sendErr != nil || err != nil {
 		return sendErr
 	}
-	return s.write(entries[0].Data)
+	return s.write(data)
+}
+
+// readEntry returns the data of an entry, or what is left of it. It is valid until the shares are released.
+func (n *Node) readEntry(id raftlog.ID) ([]byte, raftlog.Shares, error) {
+	entries, shares, err := n.log.Read(id.Index, id.Index+1, 0)
+	if errors.Is(err, raftlog.ErrDamaged) {
+		data, err := n.log.Remains(id)
+		return data, nil, err
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	if entries[0].GetTerm() != id.Term {
+		return nil, shares, fmt.Errorf("node %d has entry %d of another term", n.o.Node, id.Index)
+	}
+	return entries[0].Data, shares, nil
 }

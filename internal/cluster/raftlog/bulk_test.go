@@ -205,37 +205,6 @@ func TestLoad_DamagedSegmentCostsOnlyItsEntry(t *testing.T) {
 	b.wantEntriesAfterPowerLoss()
 }
 
-func TestMend_TakesOnlyTheDataOfTheEntry(t *testing.T) {
-	b := newBulkBed(t)
-	b.write()
-	must(t, b.log.Mark(b.log.Progress()))
-	edit(t, b.mem, segmentName, flip(100))
-	must(t, b.load(b.mem.KillClone()))
-	must(t, b.segment.Truncate(0))
-	e := b.entries[1]
-	id := ID{e.GetIndex(), e.GetTerm()}
-	_, err := b.log.Entries(id.Index, id.Index+1, 1<<20)
-	if damage, ok := errors.AsType[*EntryError](err); !ok || damage.ID != id || !strings.HasSuffix(err.Error(), segmentName) {
-		t.Fatalf("got %v, want damage in the segment of entry %v", err, id)
-	}
-
-	changed := slices.Clone(e.Data)
-	changed[2000]++
-	for name, data := range map[string][]byte{"no": nil, "changed": changed, "another entry's": b.entries[2].Data} {
-		if b.log.Mend(id, data) == nil {
-			t.Errorf("the log has taken %s data", name)
-		}
-	}
-	for _, other := range []ID{{id.Index, id.Term + 1}, {id.Index + 5, id.Term}, origin.ID} {
-		if err := b.log.Mend(other, e.Data); !errors.Is(err, ErrTrimmed) {
-			t.Errorf("got %v for entry %v, want ErrTrimmed", err, other)
-		}
-	}
-	must(t, b.log.Mend(id, e.Data))
-	b.wantEntries()
-	b.wantEntriesAfterPowerLoss()
-}
-
 // Each operation of a filling fails, and the power is lost. The segment must not have changed too early.
 func TestFill_InterruptedAtEveryStep(t *testing.T) {
 	for n := 0; ; n++ {

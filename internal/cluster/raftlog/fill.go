@@ -102,53 +102,17 @@ func (l *Log) fillFile(f *file, due []*outline) error {
 	if due = slices.DeleteFunc(slices.Clone(due), (*outline).isDone); len(due) == 0 || x.failure != nil {
 		return x.failure
 	}
-	return l.fillLocked(f, due, l.assemble)
+	return l.fillLocked(f, due, nil)
 }
 
-// Mend fills a damaged outlined entry with its data from another node. Any goroutine may call it. It returns ErrTrimmed
-// if the log has no such entry any more, and an error if the data is not that of the entry.
-func (l *Log) Mend(id ID, data []byte) error {
-	o := l.outlineOf(id)
-	if o == nil {
-		return ErrTrimmed
-	}
-	if len(data) != int(o.slot.size) || o.check(data) != nil {
-		return fmt.Errorf("the data is not that of entry %d", id.Index)
-	}
-	defer l.releasePins()
-	x := &l.filler
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if x.failure != nil {
-		return x.failure
-	}
-	return l.fillLocked(o.file, []*outline{o}, func(_ *outline, b []byte) error {
-		copy(b, data)
-		return nil
-	})
-}
-
-// outlineOf returns nil unless the log has an entry, and that is outlined.
-func (l *Log) outlineOf(id ID) *outline {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if term, ok := l.termLocked(id.Index); !ok || term != id.Term || id.Index == l.base.Index {
-		return nil
-	}
-	f, _ := l.fileOfLocked(id.Index)
-	return f.slot(id.Index).outline
-}
-
-// source fills a buffer with the data of an entry.
-type source func(o *outline, data []byte) error
-
-// fillLocked fills some entries of one file from a source. The caller holds filler.mu, and no filling has failed.
-func (l *Log) fillLocked(f *file, due []*outline, from source) error {
+// fillLocked fills some entries of one file. other is nil, or the data of the only entry from another node. The caller
+// holds filler.mu, and no filling has failed.
+func (l *Log) fillLocked(f *file, due []*outline, other []byte) error {
 	x := &l.filler
 	if cause := f.unsettled.Load(); cause != nil {
 		return *cause
 	}
-	err := l.writePlaces(f, due, from)
+	err := l.writePlaces(f, due, other)
 	switch {
 	case f.isGone.Load(): // It may have been closed or deleted meanwhile.
 		return nil
@@ -162,9 +126,9 @@ func (l *Log) fillLocked(f *file, due []*outline, from source) error {
 	return x.failure
 }
 
-// writePlaces makes the data of some entries durable in their places. An entry that is damaged in both of its forms
-// has nothing left to lose. It keeps its pins, because a repair of the segment may make it whole again.
-func (l *Log) writePlaces(f *file, due []*outline, from source) (err error) {
+// writePlaces makes the data of some entries durable in their places. Of a damaged entry it keeps the intact batches.
+// That entry also keeps its pins, because a repair of the segment may make it whole again.
+func (l *Log) writePlaces(f *file, due []*outline, other []byte) (err error) {
 	out, err := l.openPlaces(f)
 	if err != nil {
 		return err
@@ -177,7 +141,7 @@ func (l *Log) writePlaces(f *file, due []*outline, from source) (err error) {
 
 	var filled []*outline
 	for _, o := range due {
-		isFilled, err := writePlace(out, o, from)
+		isFilled, err := l.writePlace(out, o, other)
 		if err != nil {
 			return err
 		}
@@ -195,18 +159,15 @@ func (l *Log) writePlaces(f *file, due []*outline, from source) (err error) {
 	return nil
 }
 
-// writePlace writes the data of an entry into its place, and reports whether the place has it.
-func writePlace(out *placeWriter, o *outline, from source) (bool, error) {
+// writePlace writes as much of an entry into its place as is intact here or in other, and reports whether that is all.
+func (l *Log) writePlace(out *placeWriter, o *outline, other []byte) (bool, error) {
 	buffer := bufpool.Get(int(o.slot.size))
 	defer bufpool.Put(buffer)
-	err := from(o, buffer.B)
-	if err == nil {
-		return true, out.write(padded(buffer.B), o.slot.pos)
+	found, err := l.gather(o, buffer.B, other)
+	if err == nil && !found.isPlaced {
+		err = out.write(padded(buffer.B), o.slot.pos)
 	}
-	if vfs.IsShortage(err) || errors.Is(err, fs.ErrClosed) {
-		return false, err
-	}
-	return o.readPlace(buffer.B) == nil, nil // An earlier process may have filled it.
+	return found.isWhole, err
 }
 
 // placeWriter writes into a file of the log beside the log's own writer. Both use direct writes where those work,

@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -166,9 +167,10 @@ func (l *Log) segmentsOf(o *outline) (names []string) {
 // errWrongData reports that a form of an entry is incomplete, or has a wrong checksum.
 var errWrongData = errors.New("bytes are missing or wrong")
 
-// readWhole fills b from a file.
+// readWhole fills b from a file. After an error, the bytes that it could not read are zeros.
 func readWhole(f vfs.File, b []byte, pos int64) error {
 	n, err := f.ReadAt(b, pos)
+	clear(b[n:])
 	switch {
 	case n == len(b):
 		return nil
@@ -194,7 +196,7 @@ func (l *Log) readOutlined(o *outline, data []byte) error {
 	if o.isFilled.Load() {
 		return o.readPlace(data)
 	}
-	err := l.assemble(o, data)
+	_, err := l.assemble(o, data)
 	if err == nil {
 		return nil
 	}
@@ -212,34 +214,45 @@ func (o *outline) readPlace(data []byte) error {
 	return o.check(data)
 }
 
-// assemble fills data from the outline and the segments, and checks it.
-func (l *Log) assemble(o *outline, data []byte) error {
+// assemble fills data from the outline and the segments, and checks it. If only the segments are damaged, it returns
+// the references together with the error, and data has all that could be read.
+func (l *Log) assemble(o *outline, data []byte) (_ []reference, damage error) {
 	encoded := make([]byte, o.size)
 	if err := readWhole(o.file, encoded, o.pos); err != nil {
-		return err
+		return nil, err
 	}
 	d, ok := decodeOutline(encoded)
 	if !ok || int(d.size) != len(data) {
-		return errWrongData
+		return nil, errWrongData
 	}
 	done := 0
 	for _, r := range d.references {
 		d.rest = d.rest[copy(data[done:r.at], d.rest):]
 		done = r.at + r.length
-		if err := l.readSegment(r, data[r.at:done]); err != nil {
-			return err
+		err := l.readSegment(r, data[r.at:done])
+		if showsNoDamage(err) {
+			return nil, err
 		}
+		damage = cmp.Or(damage, err)
 	}
 	copy(data[done:], d.rest)
-	return o.check(data)
+	if damage != nil {
+		return d.references, damage
+	}
+	return d.references, o.check(data)
 }
 
-// readSegment reads the bytes of a reference.
+// showsNoDamage reports whether a read has failed for a reason that says nothing about the bytes.
+func showsNoDamage(err error) bool { return vfs.IsShortage(err) || errors.Is(err, fs.ErrClosed) }
+
+// readSegment is readWhole for the bytes of a reference.
 func (l *Log) readSegment(r reference, b []byte) error {
 	f, err := l.pins.Open(l.segmentName(r.path))
 	if errors.Is(err, fs.ErrNotExist) {
-		return errWrongData
-	} else if err != nil {
+		err = errWrongData
+	}
+	if err != nil {
+		clear(b)
 		return err
 	}
 	defer f.Close() // It was only read.

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/cluster/node"
 	"github.com/oncelog/oncelog/internal/test/sample"
 )
@@ -70,6 +71,35 @@ func TestOnce_FlippedBitsCostNoVote(t *testing.T) {
 	}
 }
 
+// One entry has three batches, and each node has damage in another one of them.
+func TestOnce_EachNodeLacksABatchOfOneEntry(t *testing.T) {
+	play(t, func(w *world) {
+		m, p := writingOnce(w)
+		p.writeSlowly(1, events[0], "", 100)
+		var producers []*producer
+		var requests []request
+		var appends []oncelog.Submission
+		for _, victim := range w.machines {
+			p := m.newProducer(fmt.Sprint("flipped", victim.number))
+			r := p.next(events[0], "", 100)
+			producers, requests = append(producers, p), append(requests, r)
+			appends = append(appends, oncelog.Submission{Partition: r.tp, Batch: r.batch})
+		}
+		w.do("append three batches", func(s *oncelog.Store) error { return s.AppendAll(ctx, appends, oncelog.AppendOptions{}) })
+		for i, p := range producers {
+			p.deliver(requests[i]) // The model learns the offset from this duplicate.
+		}
+		w.sleep(time.Second)
+		w.cutAllPower()
+		for _, victim := range w.machines {
+			w.flipText(victim, fmt.Sprint("flipped", victim.number))
+		}
+		w.startAll()
+		m.check()
+		w.checkVotesKept()
+	})
+}
+
 // Only the victim and its partner have an entry, and the victim's copy is damaged. It waits for the partner, and
 // afterwards the cluster can do without that node.
 func TestOnce_DamagedEntryIsMended(t *testing.T) {
@@ -84,7 +114,7 @@ func TestOnce_DamagedEntryIsMended(t *testing.T) {
 				w.boot(c.victim)
 				w.boot(c.away)
 				w.sleep(15 * time.Second)
-				if !c.victim.saw(node.EventDamage, "waits for another node to send an entry") {
+				if !c.victim.saw(node.EventDamage, "no node that can complete") || !strings.Contains(c.victim.process.node.Status().Waiting, "Start all nodes") {
 					w.fail("the node does not say what it waits for")
 				}
 
@@ -115,8 +145,8 @@ func TestOnce_RaftRestsForADamagedEntry(t *testing.T) {
 		w.flipText(c.victim, secret)
 		w.boot(c.victim)
 		w.boot(c.away)
-		w.await(time.Minute, "the node waits for the entry", func() bool { return c.victim.saw(node.EventDamage, "waits for another node") })
-		w.await(time.Minute, "Raft rests", func() bool { return c.victim.saw(node.EventWaiting, "an intact copy of an entry") })
+		w.await(time.Minute, "the node waits for the entry", func() bool { return c.victim.saw(node.EventDamage, "no node that can complete") })
+		w.await(time.Minute, "Raft rests", func() bool { return c.victim.saw(node.EventWaiting, "to send batches that are damaged") })
 		c.checkAll()
 	})
 }
