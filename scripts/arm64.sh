@@ -15,7 +15,7 @@ cd "$(dirname "$0")/.."
 go=${GO:-go}
 tags=$1
 histories=${HISTORIES:-500}
-packages=(internal/basics/crc32c batch index internal/partition/checkpoint internal/partition/producerstate internal/partition/topic internal/partition/wal internal/partition/wal/buffer internal/partition/wal/journal)
+packages=(internal/basics/claim internal/basics/crc32c batch index internal/partition/checkpoint internal/partition/producerstate internal/partition/topic internal/partition/wal internal/partition/wal/buffer internal/partition/wal/journal)
 
 # find_emulator prints the path of the emulator.
 find_emulator() { command -v qemu-aarch64-static || command -v qemu-aarch64; }
@@ -33,7 +33,8 @@ install_emulator() {
 exec_flags=()
 if [[ $("$go" env GOHOSTARCH) != arm64 ]]; then
 	find_emulator >/dev/null || install_emulator
-	exec_flags=(-exec "$(find_emulator)")
+	# The emulator reports the address 0 for a fault in a mapped file, so the code cannot recognize its own mapping.
+	exec_flags=(-exec "$(find_emulator)" -skip TemporaryFileFails)
 fi
 export GOARCH=arm64 CGO_ENABLED=0
 
