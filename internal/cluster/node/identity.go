@@ -172,6 +172,9 @@ func (l *loop) holdBack(m *pb.Message) bool {
 	if m.GetTerm() < l.state.Term || meta.GetIndex() <= l.commit || known && term == meta.GetTerm() {
 		return false // Raft keeps its log
 	}
+	if l.now.Sub(l.offerTakenAt) < tickInterval { // It has probably crossed the answer to that offer. If not, it is repeated.
+		return true
+	}
 	// The leader repeats its offer with higher indexes. A copy that followed them would never end.
 	if l.offer == nil || l.offer.GetTerm() < m.GetTerm() {
 		l.offer = m
@@ -191,6 +194,7 @@ func (l *loop) takeOffer() {
 	} else if index <= h.checkpoint {
 		_ = l.raft.Step(l.offer) // it refuses only answers
 		l.offer = nil
+		l.offerTakenAt = l.now
 	}
 }
 

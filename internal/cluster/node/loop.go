@@ -71,6 +71,8 @@ type loop struct {
 	suspect  *suspect
 	ranOff   bool // see planRunoff
 
+	offerTakenAt time.Time // when Raft last got a snapshot for which the store was copied
+
 	commitWait commitWait
 	proposals  proposals
 	flushes    flushes
