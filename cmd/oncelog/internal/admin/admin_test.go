@@ -180,6 +180,8 @@ func TestPage_Pictures(t *testing.T) {
 		}
 		chromium.picture(filepath.Join(*pictures, scheme+".png"))
 	}
+	chromium.open(*pageAddress, 1100, "light")
+	chromium.pictureOfTop(filepath.Join(*pictures, "status-page.png"), 1100, 368)
 }
 
 func TestShellWord(t *testing.T) {

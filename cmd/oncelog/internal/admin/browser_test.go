@@ -146,7 +146,16 @@ func (b *browser) value(expression string) string {
 }
 
 func (b *browser) picture(name string) {
+	b.capture(name, map[string]any{"captureBeyondViewport": true})
+}
+
+// pictureOfTop is picture for the upper left part of the page.
+func (b *browser) pictureOfTop(name string, width, height int) {
+	b.capture(name, map[string]any{"clip": map[string]int{"x": 0, "y": 0, "width": width, "height": height, "scale": 1}})
+}
+
+func (b *browser) capture(name string, parameters map[string]any) {
 	var answer struct{ Data []byte }
-	b.call("Page.captureScreenshot", map[string]any{"captureBeyondViewport": true}, &answer)
+	b.call("Page.captureScreenshot", parameters, &answer)
 	must(b.t, os.WriteFile(name, answer.Data, 0o644))
 }
