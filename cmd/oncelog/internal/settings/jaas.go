@@ -71,8 +71,11 @@ func (s *scanner) sections() (map[string][]Module, error) {
 	sections := map[string][]Module{}
 	for {
 		name, err := s.expect("want the name of a section", tokenText, tokenEnd)
-		if err != nil || name.kind == tokenEnd {
-			return sections, err
+		if err != nil {
+			return nil, err
+		}
+		if name.kind == tokenEnd {
+			return sections, nil
 		}
 		if _, twice := sections[name.text]; twice {
 			return nil, s.errorAt(name.pos, "there is an earlier section with this name")
