@@ -7,16 +7,13 @@ package claim
 import "sync/atomic"
 
 // Flag is free at first. Do not copy it.
-type Flag struct {
-	_     [0]atomic.Bool // for vet's check of copies
-	taken uint32
-}
+type Flag struct{ taken atomic.Uint32 }
 
 // Take takes the flag if it is free, and reports whether it did. The caller then sees all that the last holder has done.
-func (f *Flag) Take() bool { return atomic.CompareAndSwapUint32(&f.taken, 0, 1) }
+func (f *Flag) Take() bool { return f.taken.CompareAndSwap(0, 1) }
 
 // Release frees the flag before the caller's next operation.
-func (f *Flag) Release() { atomic.StoreUint32(&f.taken, 0) }
+func (f *Flag) Release() { f.taken.Store(0) }
 
 // ReleaseSoon frees the flag. Other goroutines may find it taken until the caller next synchronizes with them, so use
 // Release if a later load must see what they did after a failed Take.

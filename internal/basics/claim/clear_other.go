@@ -5,4 +5,4 @@ package claim
 import "sync/atomic"
 
 // clearInOrder stores 0 after all earlier loads and stores. On arm64, an atomic store does no more than that.
-func clearInOrder(p *uint32) { atomic.StoreUint32(p, 0) }
+func clearInOrder(p *atomic.Uint32) { p.Store(0) }
