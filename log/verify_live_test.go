@@ -63,6 +63,7 @@ func verifyInUse(t *testing.T, keepsPoints bool) {
 			}
 		}
 	}()
+	defer func() { <-done }() // After a failure, the writer must not outlive the test.
 	looks := 0
 	for live := true; live; looks++ {
 		select {

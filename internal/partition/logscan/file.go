@@ -77,7 +77,9 @@ func isLegacy(f vfs.File, pos, size int64) (bool, error) {
 	if size-pos < bodyPos {
 		return false, nil
 	}
-	if _, err := f.ReadAt(head[:], pos); err != nil {
+	if _, err := f.ReadAt(head[:], pos); err == io.EOF { // Another process has trimmed the file.
+		return false, nil
+	} else if err != nil {
 		return false, err
 	}
 	n := int64(int32(binary.BigEndian.Uint32(head[8:]))) + batch.OverheadSize
@@ -119,7 +121,8 @@ const (
 )
 
 // FindBatch searches for the next whole valid batch after damage with an offset of at least
-// next. It returns its base offset and position, or -1 if it found none within the limits.
+// next. It returns its base offset and position, or -1 if it found none within the limits. If another
+// process trims the file, it searches what is left.
 func FindBatch(f vfs.File, pos, size, next int64) (baseOffset, at int64, err error) {
 	size = min(size, pos+FindBytesMax)
 	window := bufpool.GetBlock()
@@ -127,7 +130,12 @@ func FindBatch(f vfs.File, pos, size, next int64) (baseOffset, at int64, err err
 	tries, checked, whole := 0, int64(0), []byte(nil)
 	for pos+batch.HeaderSize <= size {
 		w := window[:min(int64(len(window)), size-pos)]
-		if _, err := f.ReadAt(w, pos); err != nil {
+		if n, err := f.ReadAt(w, pos); err == io.EOF {
+			w, size = w[:n], pos+int64(n)
+			if n < batch.HeaderSize {
+				break
+			}
+		} else if err != nil {
 			return -1, -1, err
 		}
 		for i := 0; i+batch.HeaderSize <= len(w); i++ {
@@ -145,7 +153,9 @@ func FindBatch(f vfs.File, pos, size, next int64) (baseOffset, at int64, err err
 				return -1, -1, nil
 			}
 			whole = slices.Grow(whole[:0], int(n))[:n]
-			if _, err := f.ReadAt(whole, pos+int64(i)); err != nil {
+			if _, err := f.ReadAt(whole, pos+int64(i)); err == io.EOF {
+				continue
+			} else if err != nil {
 				return -1, -1, err
 			}
 			if batch.Batch(whole).Check() == nil {

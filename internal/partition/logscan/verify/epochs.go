@@ -110,7 +110,8 @@ func (v *verifier) checkHead() {
 	}
 	p, first := &v.src.Points, v.walk.Listing.Segments[0]
 	if p.LogStart < first.Base && !v.src.Clean && v.vo.LogStart != nil {
-		p.LogStart = v.vo.LogStart() // retention may have raised it meanwhile
+		// Retention may have raised it meanwhile, even beyond the end of the listed segments.
+		p.LogStart = min(v.vo.LogStart(), first.Base)
 	}
 	if p.LogStart >= first.Base {
 		return
