@@ -36,6 +36,26 @@ func TestOpen_ReadOnlyDuringSealing(t *testing.T) {
 	})
 }
 
+func TestVerify_DuringSealing(t *testing.T) {
+	eachOpener(t, func(t *lone) {
+		workers := ManualWorkers()
+		writer, err := t.opener("d", Options{FS: t.mem, Config: t.config, Workers: workers})
+		t.ok(err)
+		t.fill(writer, 25)
+		seal := sync.OnceFunc(workers.Run)
+		sealing := faultfs.New(t.mem, faultfs.Plan{Hook: func(op faultfs.Op) error {
+			if op.Kind == faultfs.Read && strings.HasSuffix(op.Name, ".log") {
+				seal()
+			}
+			return nil
+		}})
+		r, err := Verify(t.Context(), Options{FS: sealing, Dir: "d"}, VerifyOptions{})
+		if err != nil || r.Damage > 0 {
+			t.Fatalf("%v%s", err, findingsText(r))
+		}
+	})
+}
+
 func TestOpen_SecondWriterIsRefused(t *testing.T) {
 	eachOpener(t, func(t *lone) {
 		first := t.fill(t.open(), 3)

@@ -77,9 +77,7 @@ func isLegacy(f vfs.File, pos, size int64) (bool, error) {
 	if size-pos < bodyPos {
 		return false, nil
 	}
-	if _, err := f.ReadAt(head[:], pos); err == io.EOF { // Another process has trimmed the file.
-		return false, nil
-	} else if err != nil {
+	if _, err := f.ReadAt(head[:], pos); err != nil {
 		return false, err
 	}
 	n := int64(int32(binary.BigEndian.Uint32(head[8:]))) + batch.OverheadSize
@@ -121,8 +119,7 @@ const (
 )
 
 // FindBatch searches for the next whole valid batch after damage with an offset of at least
-// next. It returns its base offset and position, or -1 if it found none within the limits. If another
-// process trims the file, it searches what is left.
+// next. It returns its base offset and position, or -1 if it found none within the limits.
 func FindBatch(f vfs.File, pos, size, next int64) (baseOffset, at int64, err error) {
 	size = min(size, pos+FindBytesMax)
 	window := bufpool.GetBlock()
@@ -130,12 +127,7 @@ func FindBatch(f vfs.File, pos, size, next int64) (baseOffset, at int64, err err
 	tries, checked, whole := 0, int64(0), []byte(nil)
 	for pos+batch.HeaderSize <= size {
 		w := window[:min(int64(len(window)), size-pos)]
-		if n, err := f.ReadAt(w, pos); err == io.EOF {
-			w, size = w[:n], pos+int64(n)
-			if n < batch.HeaderSize {
-				break
-			}
-		} else if err != nil {
+		if _, err := f.ReadAt(w, pos); err != nil {
 			return -1, -1, err
 		}
 		for i := 0; i+batch.HeaderSize <= len(w); i++ {
@@ -153,9 +145,7 @@ func FindBatch(f vfs.File, pos, size, next int64) (baseOffset, at int64, err err
 				return -1, -1, nil
 			}
 			whole = slices.Grow(whole[:0], int(n))[:n]
-			if _, err := f.ReadAt(whole, pos+int64(i)); err == io.EOF {
-				continue
-			} else if err != nil {
+			if _, err := f.ReadAt(whole, pos+int64(i)); err != nil {
 				return -1, -1, err
 			}
 			if batch.Batch(whole).Check() == nil {

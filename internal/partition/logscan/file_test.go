@@ -59,23 +59,3 @@ func TestFindBatch_Limits(t *testing.T) {
 		}
 	}
 }
-
-// A log in use trims a segment when it rolls it, so the file may be shorter than its listed size.
-func TestFindBatch_TrimmedFile(t *testing.T) {
-	good := batch.Batch(batch.AppendMarker(nil, batch.Marker{Producer: batch.Producer{ID: 1}}))
-	good.Stamp(77, 0)
-	const at = 100
-	content := append(make([]byte, at), good...)
-	for size, want := range map[int]int64{0: -1, at: -1, len(content) - 1: -1, len(content): 77} {
-		f, err := vfs.NewMem().OpenFile("x", os.O_RDWR|os.O_CREATE, 0o644)
-		if err == nil {
-			_, err = f.WriteAt(content[:size], 0)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		if base, _, err := FindBatch(f, 0, 1<<20, 50); err != nil || base != want {
-			t.Errorf("with %d bytes left: found %d, %v, want %d", size, base, err, want)
-		}
-	}
-}

@@ -3,6 +3,7 @@ package logscan
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 
 	"github.com/oncelog/oncelog/batch"
@@ -21,8 +22,8 @@ type Walk struct {
 	First   int                     // index of the segment at which the walk begins
 	Visitor Visitor
 	// Gone is set if another process may be writing the log. Then a segment is read with the
-	// size that it has. Gone is called for one that was deleted since it was listed, and reports
-	// whether to continue without it.
+	// size that it has. Gone is called for one that was deleted since it was listed, or trimmed
+	// while it was read, and reports whether to continue without it.
 	Gone func(f segment.SegmentFiles) bool
 	// SkipEmpty leaves a segment without bytes unopened, and the Visitor gets no file for it. It
 	// excludes Gone.
@@ -93,7 +94,8 @@ func (w *Walk) Run() (_ End, err error) {
 	w.at.Offset = w.Source.Points.LogStart
 	for w.i = w.First; w.i < len(segments) && !w.ended; w.i++ {
 		err := w.segment(segments[w.i])
-		if w.Gone != nil && errors.Is(err, fs.ErrNotExist) && w.Gone(segments[w.i]) {
+		hasChanged := errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF)
+		if w.Gone != nil && hasChanged && w.Gone(segments[w.i]) {
 			w.unsure = true
 		} else if err != nil {
 			return End{}, err

@@ -52,12 +52,12 @@ func (v *verifier) first() int64 {
 	return v.src.Points.LogStart
 }
 
-// deletedMeanwhile notes a segment that retention of a log in use deleted during the check.
+// deletedMeanwhile notes a segment that a log in use has deleted or trimmed during the check.
 func (v *verifier) deletedMeanwhile(f segment.SegmentFiles) (inUse bool) {
 	if v.src.Clean {
 		return false
 	}
-	v.addFinding(finding(storage.SeverityNote, storage.FindingFile, f.Paths[segment.KindLog], -1, f.Base, "the segment was deleted meanwhile: the directory is in use"))
+	v.addFinding(finding(storage.SeverityNote, storage.FindingFile, f.Paths[segment.KindLog], -1, f.Base, "the segment was deleted or trimmed meanwhile: the directory is in use"))
 	v.follow.unsure, v.follow.gone = true, true
 	return true
 }
