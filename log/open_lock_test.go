@@ -2,6 +2,7 @@ package log
 
 import (
 	"errors"
+	"io"
 	"io/fs"
 	"maps"
 	"strings"
@@ -36,21 +37,20 @@ func TestOpen_ReadOnlyDuringSealing(t *testing.T) {
 	})
 }
 
-func TestVerify_DuringSealing(t *testing.T) {
+// A segment of a log in use turns out to be shorter than it was when the check opened it.
+func TestVerify_SegmentIsTrimmedMeanwhile(t *testing.T) {
 	eachOpener(t, func(t *lone) {
-		workers := ManualWorkers()
-		writer, err := t.opener("d", Options{FS: t.mem, Config: t.config, Workers: workers})
+		writer, err := t.opener("d", Options{FS: t.mem, Config: t.config, Workers: ManualWorkers()})
 		t.ok(err)
 		t.fill(writer, 25)
-		seal := sync.OnceFunc(workers.Run)
-		sealing := faultfs.New(t.mem, faultfs.Plan{Hook: func(op faultfs.Op) error {
-			if op.Kind == faultfs.Read && strings.HasSuffix(op.Name, ".log") {
-				seal()
+		trimmed := faultfs.New(t.mem, faultfs.Plan{Hook: func(op faultfs.Op) error {
+			if op.Kind == faultfs.Read && strings.HasSuffix(op.Name, "10.log") {
+				return io.EOF
 			}
 			return nil
 		}})
-		r, err := Verify(t.Context(), Options{FS: sealing, Dir: "d"}, VerifyOptions{})
-		if err != nil || r.Damage > 0 {
+		r, err := Verify(t.Context(), Options{FS: trimmed, Dir: "d"}, VerifyOptions{})
+		if err != nil || r.Damage > 0 || !strings.Contains(findingsText(r), "trimmed meanwhile") {
 			t.Fatalf("%v%s", err, findingsText(r))
 		}
 	})
