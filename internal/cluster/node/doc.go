@@ -74,7 +74,7 @@
 //     the log refers, it copies their entries into space that it has reserved; see raftlog/fill.go.
 //
 // The cost is that a node has one copy of its newest bulk data instead of two, so damage there needs another node;
-// see mend.go. Recovery cuts the partitions at their recovery points, so a node that has crashed or was deposed first
+// see repair_entry.go. Recovery cuts the partitions at their recovery points, so a node that has crashed or was deposed first
 // copies the entries since its last checkpoint. Segments that are removed while the log still has their entries are
 // written twice after all. Filling only the entries that some node still needs would save that, but it would need a
 // rule for each reason to read an entry.

@@ -35,7 +35,7 @@ type keeper struct {
 	sheds     bool      // see setShedding
 	logFullAt time.Time // is the last progress.logFullAt for which the keeper has tried a copy
 
-	awaitsEntry bool // see mend.go
+	awaitsEntry bool // see repair_entry.go
 
 	failedAt     time.Time
 	failPause    time.Duration
@@ -293,9 +293,9 @@ func (k *keeper) apply(from, to uint64) error {
 	entries, shares, err := k.log.Read(from, to+1, applyBytes)
 	defer shares.Release()
 	damage, isDamaged := errors.AsType[*raftlog.EntryError](err)
-	k.showMending(isDamaged && k.awaitsMending(damage))
+	k.showRepair(isDamaged && k.awaitsRepair(damage))
 	if k.awaitsEntry {
-		k.tasks.wait(k.keeping, k.keeper, k.tasks.now().Add(mendPause/3))
+		k.tasks.wait(k.keeping, k.keeper, k.tasks.now().Add(repairPause/3))
 		return nil
 	}
 	if err != nil { // the store will be copied, or the log is begun again

@@ -17,16 +17,16 @@ func (n *Node) awaitFile(tried <-chan struct{}) bool {
 	return n.tasks.wait(n.running, tried, n.tasks.now().Add(fileWaitMax))
 }
 
-// keepLogFiles starts the tasks that prepare, delete and mend the files of the Raft log, and returns the function
+// keepLogFiles starts the tasks that prepare, delete and repair the files of the Raft log, and returns the function
 // that waits for their end. They are separate, because neither a large deletion nor another node may delay a new file.
 func (n *Node) keepLogFiles() (wait func()) {
 	supplying := n.startChore("prepare", n.log.SupplyDue(), n.log.Supply)
 	tidying := n.startChore("delete", n.log.TidyDue(), n.log.Tidy)
-	mending := n.startChore("repair", n.mender, n.mendWanted)
+	repairing := n.startChore("repair", n.repairer, n.repairWanted)
 	return func() {
 		n.tasks.wait(context.Background(), supplying, never)
 		n.tasks.wait(context.Background(), tidying, never)
-		n.tasks.wait(context.Background(), mending, never)
+		n.tasks.wait(context.Background(), repairing, never)
 	}
 }
 

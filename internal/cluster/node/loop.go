@@ -261,8 +261,8 @@ func (l *loop) fail(err error) {
 	}
 	switch {
 	case err == nil:
-	case errors.Is(err, errMending):
-		l.restForMending()
+	case errors.Is(err, errRepairing):
+		l.restForRepair()
 	case errors.Is(err, raftlog.ErrNoFile) && l.running.Err() != nil: // The stop has ended the wait, and not the disk.
 		l.rest()
 	case errors.Is(err, raftlog.ErrNoRoom):

@@ -18,19 +18,19 @@ import (
 // Node is a running node. Open returns it.
 type Node struct {
 	// Set by Open.
-	o       Options
-	tasks   tasks
-	dir     *replica.Dir
-	log     *raftlog.Log
-	inbox   *inbox
-	keeper  bell
-	mender  bell
-	pace    *pacer // of the copies that this node sends
-	idle    idleStreams
-	done    chan struct{} // closed when all files are
-	closing context.Context
-	running context.Context
-	keeping context.Context
+	o        Options
+	tasks    tasks
+	dir      *replica.Dir
+	log      *raftlog.Log
+	inbox    *inbox
+	keeper   bell
+	repairer bell
+	pace     *pacer // of the copies that this node sends
+	idle     idleStreams
+	done     chan struct{} // closed when all files are
+	closing  context.Context
+	running  context.Context
+	keeping  context.Context
 	// Each of these contexts ends with the one before it.
 	abort       context.CancelFunc      // ends closing: the store is left as after a crash
 	stop        context.CancelCauseFunc // ends running: the loop, the term, and all calls
@@ -48,14 +48,14 @@ type Node struct {
 
 	mu sync.Mutex // leaf
 	// Guarded by mu.
-	progress progress
-	holding  holding
-	mending  mending
-	opening  *opening // nil: the store is not open
-	nextRead *read    // for which the loop has not asked yet
-	info     []byte
-	moved    wait.Signal // progress, holding or the users of an opening have changed
-	changed  wait.Signal // see Changed
+	progress    progress
+	holding     holding
+	entryRepair entryRepair
+	opening     *opening // nil: the store is not open
+	nextRead    *read    // for which the loop has not asked yet
+	info        []byte
+	moved       wait.Signal // progress, holding or the users of an opening have changed
+	changed     wait.Signal // see Changed
 }
 
 // progress is what the loop shows to the keeper.
@@ -111,7 +111,7 @@ func Open(dir string, o Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &Node{o: o, tasks: tasks{o.Scheduler}, dir: d, inbox: box, keeper: newBell(), mender: newBell(),
+	n := &Node{o: o, tasks: tasks{o.Scheduler}, dir: d, inbox: box, keeper: newBell(), repairer: newBell(),
 		done: make(chan struct{}), info: slices.Clone(o.Info), holding: holding{state: StateWaiting, free: -1, workers: 2}}
 	n.pace = newPacer(o.CopyBytesPerSecond, n.tasks.now)
 	n.log = newLog(d, o.LogFileBytes, n.awaitFile, func(err error) { n.stop(err) })

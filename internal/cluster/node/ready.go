@@ -214,8 +214,8 @@ func (s storage) InitialState() (*pb.HardState, *pb.ConfState, error) {
 func (s storage) Entries(lo, hi, bytesMax uint64) ([]*pb.Entry, error) {
 	entries, err := s.l.log.Entries(lo, hi, bytesMax)
 	damage, isDamaged := errors.AsType[*raftlog.EntryError](err)
-	if isDamaged && s.l.awaitsMending(damage) {
-		return nil, errMending
+	if isDamaged && s.l.awaitsRepair(damage) {
+		return nil, errRepairing
 	}
 	if isDamaged && s.l.discard(damage) || errors.Is(err, raftlog.ErrTrimmed) {
 		return nil, raft.ErrCompacted

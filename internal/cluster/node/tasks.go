@@ -9,7 +9,7 @@ import (
 
 // tasks starts tasks and waits, with goroutines or through a Scheduler.
 //
-// The package comment has the main tasks. Further goroutines verify the segments of the store, prepare, delete and mend the
+// The package comment has the main tasks. Further goroutines verify the segments of the store, prepare, delete and repair the
 // files of the Raft log, and prepare the directory before Raft starts. Each copy or call has up to three.
 type tasks struct{ scheduler Scheduler }
 

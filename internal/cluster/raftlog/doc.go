@@ -16,7 +16,7 @@
 //
 // A bulk write (bulk.go) stores outlines that refer to the segments, and only reserves the place of its data. StoreFS
 // fills that place before a segment loses the bytes (fill.go). Volumes, trimming and the space on the disk are
-// therefore as if the data had been written. If a segment has damaged the bytes, other nodes complete them (mend.go).
+// therefore as if the data had been written. If a segment has damaged the bytes, other nodes complete them (repair.go).
 //
 // A full disk returns ErrNoRoom at every step, and leaves the log usable. Settle completes the step that
 // cannot be undone.

@@ -25,7 +25,7 @@ func weight(e *pb.Entry) int { return len(e.Data) + entryWeight }
 type EntryError struct {
 	ID
 	File     string
-	Segments []string // to which the entry refers; with some, Mend can repair it
+	Segments []string // to which the entry refers; with some, Repair can repair it
 	Err      error    // of the read; nil: bytes are missing or wrong
 }
 

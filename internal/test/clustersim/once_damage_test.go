@@ -61,8 +61,8 @@ func TestOnce_FlippedBitsCostNoVote(t *testing.T) {
 						w.fail("a node has given up its vote")
 					}
 					for _, victim := range w.machines {
-						if isMended := victim.saw(node.EventDamage, "has repaired an entry"); isMended != (!checkpoints && name != "stop") {
-							w.fail("node %d has repaired an entry: %v", victim.number, isMended)
+						if isRepaired := victim.saw(node.EventDamage, "has repaired an entry"); isRepaired != (!checkpoints && name != "stop") {
+							w.fail("node %d has repaired an entry: %v", victim.number, isRepaired)
 						}
 					}
 				})
@@ -102,7 +102,7 @@ func TestOnce_EachNodeLacksABatchOfOneEntry(t *testing.T) {
 
 // Only the victim and its partner have an entry, and the victim's copy is damaged. It waits for the partner, and
 // afterwards the cluster can do without that node.
-func TestOnce_DamagedEntryIsMended(t *testing.T) {
+func TestOnce_DamagedEntryIsRepaired(t *testing.T) {
 	for _, victimLeads := range []bool{true, false} {
 		t.Run(fmt.Sprint("leader=", victimLeads), func(t *testing.T) {
 			play(t, func(w *world) {

@@ -15,7 +15,7 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
-func TestMend_TakesOnlyTheDataOfTheEntry(t *testing.T) {
+func TestRepair_TakesOnlyTheDataOfTheEntry(t *testing.T) {
 	b := newBulkBed(t)
 	b.write()
 	must(t, b.log.Mark(b.log.Progress()))
@@ -32,16 +32,16 @@ func TestMend_TakesOnlyTheDataOfTheEntry(t *testing.T) {
 	changed := slices.Clone(e.Data)
 	changed[2000]++
 	for name, data := range map[string][]byte{"no": nil, "changed": changed, "another entry's": b.entries[2].Data} {
-		if b.log.Mend(id, data) == nil {
+		if b.log.Repair(id, data) == nil {
 			t.Errorf("the log has taken %s data", name)
 		}
 	}
 	for _, other := range []ID{{id.Index, id.Term + 1}, {id.Index + 5, id.Term}, origin.ID} {
-		if err := b.log.Mend(other, e.Data); !errors.Is(err, ErrTrimmed) {
+		if err := b.log.Repair(other, e.Data); !errors.Is(err, ErrTrimmed) {
 			t.Errorf("got %v for entry %v, want ErrTrimmed", err, other)
 		}
 	}
-	must(t, b.log.Mend(id, e.Data))
+	must(t, b.log.Repair(id, e.Data))
 	b.wantEntries()
 	b.wantEntriesAfterPowerLoss()
 }
@@ -80,7 +80,7 @@ func bedWithBatches(t *testing.T, batches []byte) *bulkBed {
 
 // Each of two nodes has damage in another batch of one entry. Their recoveries cut the segments, which then get other
 // batches. After a second crash, each must still get the whole entry from what the other one has left.
-func TestMend_JoinsTheIntactBatches(t *testing.T) {
+func TestRepair_JoinsTheIntactBatches(t *testing.T) {
 	batches := batchesOf(t, 'a')
 	size := len(batches) / 4
 	fields := map[string]int{"offset": 7, "length": 11, "epoch": 15, "magic": 16, "checksum": 18, "value": 500}
@@ -103,10 +103,10 @@ func TestMend_JoinsTheIntactBatches(t *testing.T) {
 					beds, remains = append(beds, b), append(remains, left)
 				}
 				for i, b := range beds {
-					if b.log.Mend(id, remains[i]) == nil {
+					if b.log.Repair(id, remains[i]) == nil {
 						t.Fatal("a node has completed the entry by itself")
 					}
-					must(t, b.log.Mend(id, remains[1-i]))
+					must(t, b.log.Repair(id, remains[1-i]))
 					b.wantEntriesAfterPowerLoss()
 				}
 			})
@@ -115,7 +115,7 @@ func TestMend_JoinsTheIntactBatches(t *testing.T) {
 }
 
 // The first node has lost its segment, and each of the others one batch.
-func TestMend_CollectsFromSeveralNodes(t *testing.T) {
+func TestRepair_CollectsFromSeveralNodes(t *testing.T) {
 	batches, id := batchesOf(t, 'a'), ID{origin.Index + 1, 3}
 	b := bedWithBatches(t, batches)
 	must(t, b.mem.Remove(segmentName))
@@ -126,7 +126,7 @@ func TestMend_CollectsFromSeveralNodes(t *testing.T) {
 		must(t, other.load(other.mem.KillClone()))
 		left, err := other.log.Remains(id)
 		must(t, err)
-		if err := b.log.Mend(id, left); (err == nil) != (i == 1) {
+		if err := b.log.Repair(id, left); (err == nil) != (i == 1) {
 			t.Fatalf("got %v after %d nodes", err, i+1)
 		}
 	}

@@ -10,9 +10,9 @@ import (
 )
 
 // An entry that refers to a damaged segment cannot be read. Giving it up for a copy of the store would need a node that
-// serves, and after a crash of all nodes each may lack another entry. The node therefore mends the entry: it asks the
+// serves, and after a crash of all nodes each may lack another entry. The node therefore repairs the entry: it asks the
 // others for it, which they can answer from their Raft logs without a leader or a store. If their own copies are damaged
-// too, they send the batches that are left; see raftlog/mend.go.
+// too, they send the batches that are left; see raftlog/repair.go.
 //
 // One rule decides when such an entry is given up instead: a store that serves must have applied it. That is the node's
 // own store, or, after no node has sent the entry, another one. Until then the keeper waits, and Raft rests if it needs
@@ -21,38 +21,38 @@ import (
 // kindEntry is the request for an entry of the Raft log. A frame with its data follows the reply.
 const kindEntry = "entry"
 
-// mendPause is how long a node waits after no other node has sent an entry. The others can elect a leader meanwhile.
-const mendPause = 3 * time.Second
+// repairPause is how long a node waits after no other node has sent an entry. The others can elect a leader meanwhile.
+const repairPause = 3 * time.Second
 
 // lacksEntry is what the node waits for meanwhile.
 const lacksEntry = "another node to send batches that are damaged in its newest records. Start all nodes. If that lasts, stop them, " +
 	"run 'oncelog cluster detach' on a copy of each directory, and start a new cluster from the one with the most records"
 
-// errMending reports that Raft needs an entry that is being mended.
-var errMending = errors.New("an entry of the Raft log is being repaired")
+// errRepairing reports that Raft needs an entry that is being repaired.
+var errRepairing = errors.New("an entry of the Raft log is being repaired")
 
-// mending is what the keeper and the loop share with the task that mends. Node.mu guards it.
-type mending struct {
+// entryRepair is what the keeper and the loop share with the task that repairs. Node.mu guards it.
+type entryRepair struct {
 	wanted  *raftlog.EntryError // nil: there is nothing to do
 	givenUp raftlog.ID
 }
 
-// awaitsMending reports whether a damaged entry must be waited for, and then has it mended.
-func (n *Node) awaitsMending(damage *raftlog.EntryError) bool {
+// awaitsRepair reports whether a damaged entry must be waited for, and then has it repaired.
+func (n *Node) awaitsRepair(damage *raftlog.EntryError) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if len(damage.Segments) == 0 || damage.Index <= n.holding.applied || damage.ID == n.mending.givenUp {
+	if len(damage.Segments) == 0 || damage.Index <= n.holding.applied || damage.ID == n.entryRepair.givenUp {
 		return false
 	}
-	if w := n.mending.wanted; w == nil || damage.Index <= w.Index { // The store needs the earlier one first.
-		n.mending.wanted = damage
-		n.mender.ring()
+	if w := n.entryRepair.wanted; w == nil || damage.Index <= w.Index { // The store needs the earlier one first.
+		n.entryRepair.wanted = damage
+		n.repairer.ring()
 	}
 	return true
 }
 
-// showMending makes the status of the node say whether the keeper waits for an entry.
-func (k *keeper) showMending(waits bool) {
+// showRepair makes the status of the node say whether the keeper waits for an entry.
+func (k *keeper) showRepair(waits bool) {
 	switch {
 	case waits:
 		k.hold(func(h *holding) { h.trouble = lacksEntry })
@@ -62,53 +62,53 @@ func (k *keeper) showMending(waits bool) {
 	k.awaitsEntry = waits
 }
 
-// restForMending ends Raft until an entry is mended, or it is time to look for it again.
-func (l *loop) restForMending() {
+// restForRepair ends Raft until an entry is repaired, or it is time to look for it again.
+func (l *loop) restForRepair() {
 	l.rest()
-	l.resumeAt = l.tasks.now().Add(mendPause)
+	l.resumeAt = l.tasks.now().Add(repairPause)
 	l.lacks = lacksEntry
 }
 
-// endRestForMending has the next tick start Raft again.
-func (l *loop) endRestForMending() {
+// endRestForRepair has the next tick start Raft again.
+func (l *loop) endRestForRepair() {
 	if l.raft == nil && l.lacks == lacksEntry {
 		l.resumeAt = l.now
 	}
 }
 
-// mendWanted makes one attempt to mend the entry that was last asked for. Those who need it ask again.
-func (n *Node) mendWanted() error {
+// repairWanted makes one attempt to repair the entry that was last asked for. Those who need it ask again.
+func (n *Node) repairWanted() error {
 	n.mu.Lock()
-	damage := n.mending.wanted
+	damage := n.entryRepair.wanted
 	n.mu.Unlock()
 	if damage == nil {
 		return nil
 	}
-	isMended := n.mend(damage)
-	isGivenUp := !isMended && n.isAppliedElsewhere(damage.Index)
+	isRepaired := n.repair(damage)
+	isGivenUp := !isRepaired && n.isAppliedElsewhere(damage.Index)
 
 	n.mu.Lock()
-	if n.mending.wanted.ID == damage.ID {
-		n.mending.wanted = nil
+	if n.entryRepair.wanted.ID == damage.ID {
+		n.entryRepair.wanted = nil
 	}
 	if isGivenUp {
-		n.mending.givenUp = damage.ID
+		n.entryRepair.givenUp = damage.ID
 	}
 	n.mu.Unlock()
-	if isMended || isGivenUp {
+	if isRepaired || isGivenUp {
 		n.keeper.ring()
-		n.inbox.post((*loop).endRestForMending)
+		n.inbox.post((*loop).endRestForRepair)
 		return nil
 	}
 	n.inbox.post(func(l *loop) {
 		l.warn(EventDamage, fmt.Sprintf("node %d has found no node that can complete an entry: %v", l.o.Node, damage))
 	})
-	n.tasks.sleep(n.running, mendPause/3)
+	n.tasks.sleep(n.running, repairPause/3)
 	return nil
 }
 
-// mend asks the other nodes for an entry until it is whole, and reports whether the log no longer lacks it.
-func (n *Node) mend(damage *raftlog.EntryError) bool {
+// repair asks the other nodes for an entry until it is whole, and reports whether the log no longer lacks it.
+func (n *Node) repair(damage *raftlog.EntryError) bool {
 	for _, m := range n.Status().Members {
 		if m.Node == n.o.Node || !m.Alive {
 			continue
@@ -116,7 +116,7 @@ func (n *Node) mend(damage *raftlog.EntryError) bool {
 		data, err := n.askEntry(m.Node, damage.ID)
 		if err == nil {
 			leave := n.tasks.alone()
-			err = n.log.Mend(damage.ID, data)
+			err = n.log.Repair(damage.ID, data)
 			leave()
 		}
 		if err == nil {

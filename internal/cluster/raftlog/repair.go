@@ -24,9 +24,9 @@ func (l *Log) Remains(id ID) ([]byte, error) {
 	return data, err
 }
 
-// Mend completes a damaged outlined entry with its data or its Remains from another node. Any goroutine may call it. It
+// Repair completes a damaged outlined entry with its data or its Remains from another node. Any goroutine may call it. It
 // returns ErrTrimmed if the log has no such entry, and another error if the entry is still damaged.
-func (l *Log) Mend(id ID, other []byte) error {
+func (l *Log) Repair(id ID, other []byte) error {
 	o := l.outlineOf(id)
 	if o == nil {
 		return ErrTrimmed
