@@ -447,7 +447,7 @@ func (k *spared) keep(in *segment.Segment) bool {
 	if sparedOpen.Load() >= sparedMax() {
 		return false
 	}
-	h, err := in.Acquire()
+	h, err := in.AcquireWhole()
 	if err != nil { // the copy meets the error itself
 		return false
 	}

@@ -120,7 +120,7 @@ func (s sender) AllowRemoval() {
 
 // Acquire pins a segment of the copy. If the log has removed it, that succeeds only once.
 func (s sender) Acquire(in *segment.Segment) (*segment.Handle, error) {
-	h, err := in.Acquire()
+	h, err := in.AcquireWhole()
 	if err != nil {
 		set := &s.copy.log.copies
 		set.mu.Lock()

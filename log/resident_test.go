@@ -236,6 +236,33 @@ func TestIndexes_RareReadTakesFewEntries(t *testing.T) {
 	}
 }
 
+// TestIndexes_CopyOutlastsTheirFiles removes a segment during a copy, after it was opened again without its transaction
+// index.
+func TestIndexes_CopyOutlastsTheirFiles(t *testing.T) {
+	b := newDenseBed(t)
+	succeed(t, b.l.Roll())
+	b.reopen()
+	b.checkRound(30)
+	b.closeIdle()
+	c := b.l.beginCopy()
+	defer c.End()
+	CutCopies([]*Copy{c})
+	sender{c}.AllowRemoval()
+	_, err := b.l.DeleteRecords(t.Context(), 3*denseRounds)
+	succeed(t, err)
+	if n := len(b.l.view.Load().segments); n != 1 {
+		t.Fatalf("the log has %d segments, want only the active one", n)
+	}
+
+	succeed(t, b.fs.Mkdir("copy", 0o755))
+	_, err = c.Write(t.Context(), CopyOptions{FS: b.fs, Dir: "copy"})
+	succeed(t, err)
+	txns, err := vfs.ReadFile(b.fs, "copy/"+segment.FileName(0, segment.KindTxnIndex), 1<<20)
+	if err != nil || len(txns) != denseRounds*index.TxnEntrySize {
+		t.Errorf("the copy has %d bytes of aborted transactions, want %d: %v", len(txns), denseRounds*index.TxnEntrySize, err)
+	}
+}
+
 func TestIndexes_CheckpointKeepsLoadedEntries(t *testing.T) {
 	b := newDenseBed(t)
 	counted := b.countFiles()

@@ -76,17 +76,15 @@ func (s *Segment) mapChecked(h *Handle, c *checked) (err error) {
 	return nil
 }
 
-// checkedTxns opens a sealed segment anew with all checks, and returns its whole transaction index.
-func (s *Segment) checkedTxns() (*index.Txn, error) {
+// AcquireWhole is Acquire for a caller that may outlast the files of a sealed segment, as a backup does. If the
+// transaction index is only in its file, it opens the segment anew with all checks, which loads that index.
+func (s *Segment) AcquireWhole() (*Handle, error) {
 	for {
 		h, err := s.Acquire()
-		if err != nil {
-			return nil, err
+		if err != nil || h.filedTxns == nil || !h.filedTxns.isSealed {
+			return h, err
 		}
-		_ = h.Release() // The files were only read, and the transaction index is on the heap.
-		if h.filedTxns == nil {
-			return h.Txns, nil
-		}
+		_ = h.Release() // The files were only read.
 		s.mu.Lock()
 		s.checked = nil
 		if s.handle.CompareAndSwap(h, nil) {
@@ -94,6 +92,16 @@ func (s *Segment) checkedTxns() (*index.Txn, error) {
 		}
 		s.mu.Unlock()
 	}
+}
+
+// checkedTxns returns the whole transaction index of a sealed segment.
+func (s *Segment) checkedTxns() (*index.Txn, error) {
+	h, err := s.AcquireWhole()
+	if err != nil {
+		return nil, err
+	}
+	defer h.Release() // The files were only read, and the transaction index is on the heap.
+	return h.AllTxns()
 }
 
 // AllTxns returns the whole transaction index, which the caller must not change.
