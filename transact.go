@@ -27,10 +27,12 @@ const (
 //		return err
 //	})
 //
-// When Transact returns nil, the records are durable and visible. Concurrent calls share their flushes. After an error
-// that wraps ErrOutcomeUnknown, the transaction takes effect completely or not at all, and only its records show which.
-// After any other error, nothing was committed. Transact never calls f a second time. It treats ctx and Txn.Expect as
-// Producer.Transact does.
+// When Transact returns nil, the records are durable. Readers at ReadCommitted see them as soon as the transactions that
+// began earlier in their partitions have ended. Concurrent calls share their flushes.
+//
+// After an error that wraps ErrOutcomeUnknown, the transaction takes effect completely or not at all, and only its
+// records show which. After any other error, nothing was committed. Transact never calls f a second time. It treats ctx
+// and Txn.Expect as Producer.Transact does.
 //
 // Each call has a producer for itself, which the store keeps for later calls and replaces after a failure. Up to 64 calls
 // run at once, and further ones wait for their turn. A call inside f is a separate transaction, and also needs a turn. A

@@ -210,6 +210,32 @@ func TestStoreTransact_FailedPartition(t *testing.T) {
 	})
 }
 
+// TestStoreTransact_RequestsForFailedPartition makes more such calls than can run at once.
+func TestStoreTransact_RequestsForFailedPartition(t *testing.T) {
+	for name, f := range map[string]func(context.Context, *oncelog.Txn) error{
+		"alone":       sending("lost", 0),
+		"with others": sending("lost", 1, 0),
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s, latch := latched(t)
+				latch()
+				for i := range 100 {
+					ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+					err := s.Transact(ctx, f)
+					cancel()
+					if !errors.Is(err, oncelog.ErrLatched) {
+						t.Fatalf("call %d: got %v, want ErrLatched", i, err)
+					}
+				}
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				check(s.Transact(ctx, sending("other", 1)))
+			})
+		})
+	}
+}
+
 // TestStoreTransact_AfterFailedExpectation checks that a caller can read what was in its way before it tries again.
 func TestStoreTransact_AfterFailedExpectation(t *testing.T) {
 	withPipelineBed(t, oncelog.Options{}, 1, nil, func(t *testing.T, b pipelineBed) {
