@@ -392,8 +392,8 @@ func (r *Reader) Next(ctx context.Context) (*Record, error) {
 // Poll returns the next records, at least one and at most limit. It waits only if there is
 // none, and may return fewer than are available. A limit below 1 counts as 1.
 //
-// To poll without a wait, pass a timeout of 0. If a deadline has passed before the first Poll that gets it, Poll
-// still returns the records that are there. A loop that shares one deadline ends when that passes.
+// To poll without a wait, pass a new context with a timeout of 0. The first call that gets a deadline returns the
+// records that are there, even if that has passed. Later calls fetch nothing after it, so a loop under one deadline ends.
 //
 // The records are copies that belong to the caller, and stay valid. Small keys and values share blocks of at most
 // 4 KiB, so use Record.Clone if you keep only a few of them for a long time.
@@ -742,18 +742,19 @@ type polls struct {
 	newest uint                  // index in reused
 	count  int                   // of the records in the last result
 
-	deadline time.Time // of the last call whose context had not ended
+	deadline time.Time // of the last call
 }
 
-// isWithoutWait reports whether the deadline of ctx has passed, and no earlier call has had it in time. A loop under one
+// isWithoutWait reports whether the deadline of ctx has passed, and the last call had another one. A loop under one
 // deadline would otherwise never end while it has a backlog.
 func (p *polls) isWithoutWait(ctx context.Context) bool {
 	deadline, _ := ctx.Deadline()
+	isNew := !deadline.Equal(p.deadline)
 	err := ctx.Err()
-	if err == nil {
+	if err == nil || time.Now().After(deadline) { // While the clock stands still, all timeouts of 0 have one deadline.
 		p.deadline = deadline
 	}
-	return err == context.DeadlineExceeded && !deadline.Equal(p.deadline)
+	return isNew && err == context.DeadlineExceeded
 }
 
 // begin returns an empty result for up to limit records.

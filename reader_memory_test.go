@@ -225,6 +225,28 @@ func TestPoll_DeadlineHasPassed(t *testing.T) {
 	})
 }
 
+// TestPoll_InheritedDeadlineEndsLoop gives each call its own timeout. The deadline of the job passes between two calls.
+func TestPoll_InheritedDeadlineEndsLoop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBacklog(t, 1)
+		b.add(0, 20, 10, batch.CodecNone)
+		r := b.reader(ReaderOptions{BytesMax: 1})
+		job, cancel := context.WithTimeout(t.Context(), 1200*time.Millisecond)
+		defer cancel()
+		var err error
+		calls := 0
+		for ; err == nil; calls++ {
+			ctx, cancel := context.WithTimeout(job, 100*time.Millisecond)
+			_, err = r.Poll(ctx, 1)
+			cancel()
+			time.Sleep(500 * time.Millisecond)
+		}
+		if calls != 5 || !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("call %d returns %v, want the second one after the deadline to end the loop", calls, err)
+		}
+	})
+}
+
 func TestSend_ErrorOfLargeRecord(t *testing.T) {
 	b := newBacklog(t, 1)
 	p, err := b.NewProducer(t.Context(), ProducerOptions{})
