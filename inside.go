@@ -45,7 +45,7 @@ func (in storeInside) InMemory() bool {
 // CheckTopic returns the error for giving a configuration to an existing or new topic. It changes nothing.
 func (in storeInside) CheckTopic(name string, config TopicConfig) error {
 	c := catalog.TopicConfig(config)
-	return cmp.Or(in.s.checkTiered(name, &c), in.s.catalog.CheckConfig(name, c))
+	return cmp.Or(in.s.checkSupported(name, &c), in.s.catalog.CheckConfig(name, c))
 }
 
 // TopicDefaults returns the defaults without a copy, or nil until Configure. They must not be modified.

@@ -12,7 +12,7 @@ import (
 )
 
 // LevelMax is the highest feature level that this program supports. Level 2 adds two-phase commit,
-// level 3 tiered storage and queues, and level 4 writes bulk data once.
+// level 3 tiered storage and queues, and level 4 writes bulk data once and has the topic configurations of Kafka 4.4.
 const LevelMax = 4
 
 // Limits of what the layers above pass through a node.

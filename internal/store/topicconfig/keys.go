@@ -41,6 +41,7 @@ type Key struct {
 	Derived bool
 	Retired bool // Kafka 4 has dropped it; older clients may set it
 	Recent  bool // Kafka has added it after 4.1; DescribeConfigs lists it only where it is set
+	Level   int  // the feature level from which all nodes of a cluster know it
 
 	valid func(value string) (want string) // returns "" for a possible value; nil: all are
 }
@@ -77,7 +78,7 @@ var Keys = []Key{
 	{Name: localRetentionBytesKey, Broker: "log.local.retention.bytes", Kind: Long, Standard: "-2", valid: atLeast(-2)},
 	{Name: localRetentionKey, Broker: "log.local.retention.ms", Kind: Long, Standard: "-2", valid: atLeast(-2)},
 	{Name: lagMaxKey, Broker: "log.cleaner.max.compaction.lag.ms", Kind: Long, Standard: maxLong, valid: atLeast(1)},
-	{Name: RecordMaxKey, Broker: RecordMaxKey, Kind: Int, Standard: "2147483639", Recent: true, valid: between(1, 2147483639)},
+	{Name: RecordMaxKey, Broker: RecordMaxKey, Kind: Int, Standard: "2147483639", Recent: true, Level: 4, valid: between(1, 2147483639)},
 	{Name: "max.message.bytes", Broker: "message.max.bytes", Kind: Int, Standard: "1048588", valid: atLeast(0)},
 	{Name: "message.downconversion.enable", Kind: Bool, Standard: "true", Retired: true},
 	{Name: "message.format.version", Kind: String, Standard: "3.0-IV1", Retired: true},
@@ -88,8 +89,8 @@ var Keys = []Key{
 	{Name: lagMinKey, Broker: "log.cleaner.min.compaction.lag.ms", Kind: Long, Standard: "0", valid: atLeast(0)},
 	{Name: "min.insync.replicas", Broker: "min.insync.replicas", Kind: Int, Standard: "1", valid: atLeast(1)},
 	{Name: "preallocate", Broker: "log.preallocate", Kind: Bool, Standard: "false"},
-	{Name: "remote.copy.lag.bytes", Broker: "log.remote.copy.lag.bytes", Kind: Long, Standard: "-1", Recent: true, valid: atLeast(-1)},
-	{Name: "remote.copy.lag.ms", Broker: "log.remote.copy.lag.ms", Kind: Long, Standard: "0", Recent: true, valid: atLeast(-1)},
+	{Name: "remote.copy.lag.bytes", Broker: "log.remote.copy.lag.bytes", Kind: Long, Standard: "-1", Recent: true, Level: 4, valid: atLeast(-1)},
+	{Name: "remote.copy.lag.ms", Broker: "log.remote.copy.lag.ms", Kind: Long, Standard: "0", Recent: true, Level: 4, valid: atLeast(-1)},
 	{Name: pausedKey, Kind: Bool, Standard: "false"},
 	{Name: deleteOnDisableKey, Kind: Bool, Standard: "false"},
 	{Name: tieredKey, Kind: Bool, Standard: "false"},
