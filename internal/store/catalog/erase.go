@@ -238,11 +238,11 @@ func (e *eraser) eraseShortened(ctx context.Context, due []shortened) (pause tim
 	failed := func(s shortened, err error) {
 		e.retrying = true
 		e.segments.Wake()
-		if ctx.Err() != nil || errors.Is(err, cleaner.ErrNoTime) {
+		if ctx.Err() != nil || errors.Is(err, cleaner.ErrNoTime) || errors.Is(err, cleaner.ErrBusy) {
 			lacksTime = true
 			return
 		}
-		if errors.Is(err, cleaner.ErrBusy) || errors.Is(err, segment.ErrGone) || errors.Is(err, log.ErrClosed) {
+		if errors.Is(err, segment.ErrGone) || errors.Is(err, log.ErrClosed) {
 			return
 		}
 		if !errors.Is(err, log.ErrNoSpace) || e.waits.add(s, err) { // A wait for space is reported once.

@@ -3,6 +3,8 @@ package store
 import (
 	"context"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -248,6 +250,44 @@ func TestShortRun_ErasesDeletedRecords(t *testing.T) {
 			if took := time.Since(began); took > time.Second {
 				b.t.Errorf("the run has taken %v", took)
 			}
+		}
+	})
+}
+
+// TestShortRun_ReportsErasureThatCompactionHasBlocked closes the store while a slow compaction has the partition.
+func TestShortRun_ReportsErasureThatCompactionHasBlocked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		var isReported atomic.Bool
+		o := oncelog.Options{FS: vfs.NewMem(), Pread: true, MemoryBytes: 4 << 20, JournalBytes: 1 << 20}
+		o.Compaction.MapBytes = 1 << 16
+		o.Events = func(e oncelog.Event) {
+			if e.Kind == oncelog.EventMaintenanceFailed && e.File == "erasure" {
+				isReported.Store(true)
+			}
+		}
+		s := newStore(t, 1, o)
+		check(s.CreateTopic(ctx, keyed.Topic, oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact | oncelog.CleanupDelete}))
+		p := newProducer(t, s, oncelog.ProducerOptions{})
+		for _, key := range []string{"a", "b", "c", "d"} {
+			must(p.SendAndWait(ctx, keyed.Topic, message(key, secretLarge)))
+		}
+		must(s.Compact(ctx, keyed, oncelog.CompactOptions{Active: true}))
+		must(p.SendAndWait(ctx, keyed.Topic, message("e", "x")))
+		check(s.Close(ctx))
+
+		s = must(oncelog.Open("data", o))
+		var compacting sync.WaitGroup
+		defer compacting.Wait()
+		compacting.Go(func() {
+			slow := func(_, _ int64) { time.Sleep(10 * time.Second) }
+			_, _ = s.Compact(ctx, keyed, oncelog.CompactOptions{Active: true, Progress: slow}) // Close ends it.
+		})
+		time.Sleep(time.Second)
+		must(must(s.Find(keyed)).DeleteRecords(ctx, 1))
+		check(s.Close(ctx))
+		if !isReported.Load() {
+			t.Error("Close has neither erased the record nor reported that")
 		}
 	})
 }
