@@ -3,6 +3,7 @@ package node
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
@@ -84,7 +85,8 @@ func (n *Node) repairWanted() error {
 	if damage == nil {
 		return nil
 	}
-	isRepaired := n.repair(damage)
+	failure := n.repair(damage)
+	isRepaired := failure == nil
 	isGivenUp := !isRepaired && n.isAppliedElsewhere(damage.Index)
 
 	n.mu.Lock()
@@ -101,14 +103,16 @@ func (n *Node) repairWanted() error {
 		return nil
 	}
 	n.inbox.post(func(l *loop) {
-		l.warn(EventDamage, fmt.Sprintf("node %d has found no node that can complete an entry: %v", l.o.Node, damage))
+		l.warn(EventDamage, fmt.Sprintf("node %d has found no node that can complete an entry: %v; %v", l.o.Node, damage, failure))
 	})
 	n.tasks.sleep(n.running, repairPause/3)
 	return nil
 }
 
-// repair asks the other nodes for an entry until it is whole, and reports whether the log no longer lacks it.
-func (n *Node) repair(damage *raftlog.EntryError) bool {
+// repair asks the other nodes for an entry until it is whole. It returns nil if the log no longer lacks the entry, and
+// otherwise says why each attempt has failed.
+func (n *Node) repair(damage *raftlog.EntryError) error {
+	var failures []string
 	for _, m := range n.Status().Members {
 		if m.Node == n.o.Node || !m.Alive {
 			continue
@@ -123,10 +127,14 @@ func (n *Node) repair(damage *raftlog.EntryError) bool {
 			n.event(EventDamage, "node %d has repaired an entry from node %d: %v", n.o.Node, m.Node, damage)
 		}
 		if err == nil || errors.Is(err, raftlog.ErrTrimmed) {
-			return true
+			return nil
 		}
+		failures = append(failures, fmt.Sprintf("with node %d: %v", m.Node, err))
 	}
-	return false
+	if len(failures) == 0 {
+		return errors.New("no other node is reachable")
+	}
+	return errors.New(strings.Join(failures, "; "))
 }
 
 // isAppliedElsewhere reports whether another node serves, and could send a copy that has an entry.
