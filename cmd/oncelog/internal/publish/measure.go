@@ -71,7 +71,7 @@ func commandLine(command, dir string) []string {
 
 // runCommand runs a command and returns its report. It leaves the report in the file NAME.out, and
 // the command's progress and errors in NAME.log.
-func (p *publisher) runCommand(ctx context.Context, command, name string) (*bench.Report, error) {
+func (p *publisher) runCommand(ctx context.Context, command, name string) (_ *bench.Report, err error) {
 	programs, err := filepath.Abs(p.programs)
 	if err != nil {
 		return nil, err
@@ -79,6 +79,12 @@ func (p *publisher) runCommand(ctx context.Context, command, name string) (*benc
 	dir, err := filepath.Abs(p.dir)
 	if err != nil {
 		return nil, err
+	}
+	if isGoBenchmark(command) { // Go ignores a go.mod in the directory for temporary files, which may be the checkout.
+		if dir, err = os.MkdirTemp(dir, "oncelog-bench-"); err != nil {
+			return nil, err
+		}
+		defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	}
 	name = filepath.Join(p.programs, name)
 	log, err := os.Create(name + ".log")

@@ -70,7 +70,7 @@ func newPublisher(t *testing.T) (*publisher, *strings.Builder) {
 	}
 	write("show", []byte("#!/bin/sh\nexec cat \"${0%/*}/$1\"\n"))
 	write("lines", []byte(goBenchmarks))
-	write("go", []byte("#!/bin/sh\n[ \"$*\" = 'test -bench .' ] && exec cat \"$TMPDIR/lines\"\n"))
+	write("go", []byte("#!/bin/sh\n[ \"$*\" = 'test -bench .' ] && exec cat \"$TMPDIR/../lines\"\n"))
 	write("results", []byte(before))
 	results := filepath.Join(dir, "results")
 	machine := func(context.Context, string) (bench.Machine, error) {
