@@ -38,7 +38,7 @@ embed() {
 
 ! wanted library || embed library
 ! wanted log || embed log
-if wanted prepared && [[ -f two_phase.go ]]; then embed prepared; fi
+if wanted prepared && [[ -d txn/sqltx ]]; then embed prepared; fi
 if wanted tiered && [[ -f tier.go ]]; then embed tiered; fi
 if wanted queue && [[ -f queue.go ]]; then embed queue; fi
 [[ $kind != library && $kind != log && $kind != prepared && $kind != tiered && $kind != queue ]] || exit 0
