@@ -220,7 +220,7 @@ lint-deploy: ## check the scripts, alerts, compose files, Kubernetes manifest an
 .PHONY: release
 
 release: ## archives for Linux, macOS and Windows in bin/release; then try the one for this machine
-	VERSION=$$(git describe --tags --always --dirty | sed 's/^v//') COMMIT_DATE=$$(git log -1 --format=%cI) \
+	VERSION=$$($(GO) run -buildvcs=true ./cmd/oncelog version | cut -d ' ' -f 2 | sed 's/^v//') COMMIT_DATE=$$(git log -1 --format=%cI) \
 		COMMIT_SECONDS=$$(git log -1 --format=%ct) TZ=UTC \
 		scripts/tools.sh goreleaser release --clean --config cmd/oncelog/deploy/goreleaser.yaml $(if $(PUBLISH),,--snapshot)
 	GO="$(GO)" scripts/release-check.sh bin/release
