@@ -15,9 +15,9 @@
 //	founding                 The cluster id, as an array of 16 numbers.
 //	replica                  The Raft id of this directory.
 //	term, vote               Raft's term and vote.
-//	members                  A list of node, address, replica and voter, and the feature level. forming is set until
-//	                         an empty cluster first serves. index is the entry that set this membership, or 0 until
-//	                         the node is admitted.
+//	members                  list has the node, address, replica and voter of each member, and level is the
+//	                         feature level. forming is set until an empty cluster first serves. index is the entry
+//	                         that set this membership, or 0 until the node is admitted.
 //	originIndex, originTerm  The entry after which the Raft log began.
 //	begun                    Whether the Raft log has a file yet.
 //	storeAhead               Optional. The store may have entries that the Raft log never had, as after a copy.

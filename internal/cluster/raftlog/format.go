@@ -9,7 +9,7 @@ import (
 )
 
 // This file has the format of the files oncelog.raft/<n>.raft, and end.go has that of oncelog.raft/end. Numbers are
-// big-endian, and blocks have 4,096 bytes.
+// big-endian and unsigned, and blocks have 4,096 bytes.
 //
 // The files have 1 to 64 MiB, or the size of one larger write. They are reused, so their names do not reflect their
 // order. Up to two more have no header, and wait to be used. One of those may have its space allocated. Only their
@@ -18,24 +18,26 @@ import (
 // The first block of a file has the header and the seal; see type header. Each write starts at a new block, and has
 // records that are each followed by their data; see type record.
 //
-//   - Only files with the replica and origin from oncelog.node are valid, in the order of their sequence numbers. A
-//     file replaces all entries after its previous entry.
+//   - Only files with the replica and origin from oncelog.node are valid. Their sequence numbers have no gaps, and
+//     neither have the indexes of their entries. A file replaces all entries after its previous entry, whose term must
+//     match.
 //   - A mark has no entry, and is written when entries pause and at a clean stop. The applied index says up to where
 //     oncelog.node includes membership changes.
-//   - The field behind is 0 unless writes overlap. The first record of a write proves all blocks before those that it
-//     counts.
+//   - The field behind is 0 unless writes overlap. A write that begins at the position P proves all bytes before
+//     P − behind × 4,096. The file end proves all bytes before its position.
 //   - A write is valid completely or not at all, and the log ends before the first incomplete write. That write is a
-//     torn tail unless a later write proves it. Valid writes after a torn tail are ignored, and the log continues in a
-//     new file.
+//     torn tail unless it is proven. Valid writes after a torn tail are ignored, and the log continues in a new file.
 //   - An incomplete write is damage if it is proven or a later file needs its entries, and so is a newest file that is
-//     sealed or too short. Damage in older files that hold only applied entries shortens the log at its start.
+//     sealed, or shorter than the size in its header. Damage in older files that hold only applied entries shortens
+//     the log at its start.
 //   - From feature level 4 on, a write can have outlines in place of the data of its entries; see outline.go. The data
 //     of each entry then has a place of whole blocks after the write, in the same order, and the next write follows
-//     these places. Such a write is complete only if the data of its entries can be put together, unless it is proven.
+//     these places. If such a write is proven, it needs only its outlines to be complete. Otherwise it also needs the
+//     data of its entries. These files keep their magic, and only the version of oncelog.node shows the new format.
 //
 // A membership change is Raft's ConfChange, with the new protocol.Members as JSON in its context. Raft's own entries
-// are empty. The data of any other entry is an entry of package quorum, followed by its CRC-32C, which the record
-// repeats.
+// are empty. The data of any other entry is an entry of package quorum, followed by its CRC-32C. That is the checksum
+// of its data in a record or an outline. For all other data, and for an outline, it is the CRC-32C of all bytes.
 
 // SumBytes is the size of the checksum at the end of the data of a normal entry. The leader computes
 // it once, and a follower checks it once, when the entry arrives.
@@ -124,9 +126,11 @@ func decodeHeader(b []byte) (header, bool) {
 //	commit 8 | applied 8
 //
 // The flags are 1 for the first record of a write, 2 for its last record, 4 for a mark, and 8 if an outline follows
-// instead of the data. The type is Raft's entry type. The size and the checksum are those of what follows. The CRC
-// covers the rest of the record. It continues from the salt in the first record of a write, and from the CRC of the
-// record before in the others, so that parts of two writes never join.
+// instead of the data. The type is 1 for a membership change, and otherwise 0. The size and the checksum are those of
+// what follows.
+//
+// The CRC covers the bytes 4 to 47. Its initial value is the salt in the first record of a write, and the CRC of the
+// previous record in the others, so that parts of two writes never join.
 type record struct {
 	flags    uint8
 	kind     pb.EntryType

@@ -3,7 +3,8 @@ package layout
 // The names at the root. docs/reference/file-formats.md says where each format is described.
 //
 // A file whose name begins with KeysPrefix has the JSON Web Key Set of an identity provider, unchanged. The rest of its
-// name is the listener's position among those that accept tokens, and a hash of the URL.
+// name is the listener's position among those that accept tokens, and the first 16 hexadecimal digits of the URL's
+// SHA-256.
 const (
 	Lock           = ".lock"
 	CleanShutdown  = ".kafka_cleanshutdown"

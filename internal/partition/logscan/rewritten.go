@@ -10,7 +10,7 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
-// rewrittenFormat is the content of segment.RewrittenName: a version, and the offset twice, which shows damage. Journal
+// rewrittenFormat is the content of oncelog.compacted: a version, and the offset twice, which shows damage. Journal
 // data for segments below that offset is ignored. If the file is damaged, the recovery point is used instead.
 const rewrittenFormat = "0\n%d %d\n"
 

@@ -17,7 +17,8 @@ import (
 )
 
 // The target of a copy sends requests, and gets one answer to each. A request begins a stream of
-// bytes, and askMore continues it until an answer ends it. Numbers are little-endian.
+// bytes, and askMore continues it until an answer ends it. Numbers are little-endian. Kinds and states are numbered
+// from 0, in the order of their constants below.
 //
 //	request   version u8, kind u8, partition u32 (its place in the plan), offset u64
 //	answer    state u8, then bytes of the stream, or the text of an error

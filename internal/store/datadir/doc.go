@@ -12,7 +12,7 @@
 //
 // # Formats
 //
-// manifest_format.go describes the manifest. Every other file is described where its name is declared:
+// manifest_format.go describes the manifest. These files are described where their names are declared:
 //
 //	.lock               lock.go
 //	oncelog.applied     applied.go
@@ -24,6 +24,10 @@
 //	oncelog.replaced/   transit.go
 //	oncelog.revision    revision.go
 //	oncelog.torn        torn.go
+//
+// The content of oncelog.reserve, oncelog.spool and oncelog.receiving has no meaning. oncelog.node.detaching and the
+// files that end in .kept have the format of the file that they were. oncelog.incoming and oncelog.discarded have the
+// files of a partition.
 //
 // A cluster node has the same partition directories as a plain store, but Kafka must not be started on it. It has no
 // journal, oncelog.tail or oncelog.epochs, and oncelog.applied replaces Kafka's three offset checkpoint files. It opens

@@ -26,7 +26,7 @@ import (
 //
 //	Flag         Meaning
 //	clean        The log was closed cleanly.
-//	journaled    Nothing after both offsets was acknowledged.
+//	journaled    Nothing beyond the greater of the two offsets was acknowledged.
 //	run-dropped  The journal's last run was incomplete.
 //	no-points    The recovery points were lost.
 //	kafka        Kafka may have been the last writer.

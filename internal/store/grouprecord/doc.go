@@ -17,6 +17,8 @@
 // oncelog reads versions 0 to 4. It writes version 4, or version 3 if the topic already uses it, or version 1 for an
 // offset with its own expiry.
 //
+// ReadClassic has the layout of type 2. The structs in schemas.go have those of the later types, by the rules in value.go.
+//
 // Offsets in a transaction are a transactional batch with base sequence −1, and are pending until its marker.
 //
 // Readers check every length against the remaining input before they allocate. Reading and writing keys and committed

@@ -37,21 +37,21 @@
 //
 // # Format
 //
-// Numbers are little-endian, blocks have 4,096 bytes, and xxHash64 uses seed 0. Blocks 0 and 1 are the two copies of
-// the header, and the two halves follow at once. Use the valid copy with the higher write number. The codecs are in
-// header.go, run.go and frame.go.
+// Numbers are little-endian and not negative, blocks have 4,096 bytes, and xxHash64 uses seed 0. Blocks 0 and 1 are the
+// two copies of the header, and the two halves fill the rest of the file exactly. Use the valid copy with the higher
+// write number. The codecs are in header.go, run.go and frame.go.
 //
 //	 Byte  Size  Header field
 //	    0    16  "oncelog journal" and a zero byte
-//	   16     4  Version, 1. Newer versions are refused.
+//	   16     4  Version, 1. A newer version in either copy is refused.
 //	   20     4  The half that has the oldest run, 0 or 1
 //	   24     8  Write number of this header
 //	   32     8  Session, a random number that changes each time the journal starts
-//	   40     8  Size of one half
-//	   48     8  Sequence number of the oldest run
+//	   40     8  Size of one half, in bytes of whole blocks
+//	   48     8  Sequence number of the oldest run, which is never 0
 //	   56     8  Chain value that the oldest run must have
 //	   64     8  Number of runs, in a rescue file only
-//	   72    16  Store id, as in the field "memory" of the manifest
+//	   72    16  Store id, as in the field "memory" of the manifest. It is 0 in a rescue file.
 //	4,088     8  xxHash64 of the preceding 4,088 bytes
 //
 // A run is what one flush writes. It starts at a block boundary and never spans both halves. It consists of a 64-byte
@@ -86,14 +86,24 @@
 //	   3  The partition was truncated at this offset and position, which voids earlier frames from there on.
 //	   4  Frames of this partition were lost. This kind occurs only in a rescue file.
 //
+// Frames of the kinds 3 and 4 have the length 0, and their two offsets are equal. A truncation can shorten a frame of
+// kind 1, but never divides a batch.
+//
 // To read the journal, begin at the start of the half that the header names. Accept each run whose checksums are right
 // and whose session, sequence number, chain value and position are the expected ones. If the next run is not in this
-// half, look for it at the start of the other half. An invalid run means that the journal is damaged if a later run of
-// the same session was written when it was no longer in flight.
+// half, look for it at the start of the other half. The first run that is missing or invalid ends the journal.
+//
+// The journal is damaged instead if a later run proves that run. A run proves all runs whose sequence number is below
+// its own minus its number of runs in flight. So search the blocks behind both places for a valid run header that has
+// this session and its own position; walker.checkEnd says how far. A size or a frame that is impossible although its
+// checksum is right is damage too.
+//
+// Frames apply to the partition that has their topic id in the manifest. Ignore those of segments that begin below the
+// offset in the partition's oncelog.compacted, because the cleaner may have replaced these files.
 //
 // The file oncelog.rescue has the same layout, with the magic "oncelog rescue" and two zero bytes. All its runs are in
-// one region, whose size is in the field for the size of a half. From byte 88, its header lists the partitions that
-// have frames, as rescue_owners.go describes.
+// one region, whose size is in the field for the size of a half, and none of them may be missing. From byte 88, its
+// header lists the partitions that have frames, as rescue_owners.go describes.
 //
 // # Flushing
 //
