@@ -196,7 +196,7 @@ var errIDsUnknown = errors.New("oncelog: some recent ids are not known")
 //     ErrLockExpired. An abort does not move a Reader back, so also call Reader.ToCommitted. Otherwise the next
 //     commit skips the input of the aborted transaction.
 //   - After ClassFatal, create a new producer or correct the program. Examples are txn.ErrProducerFenced and
-//     ErrTxnEnded.
+//     ErrTxnEnded. A wrong request has this class too, such as one with a missing topic or a record that is too large.
 //   - After ClassUnknown, the call may have succeeded. For example, the context of Commit ended after the
 //     decision was appended.
 //

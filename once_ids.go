@@ -220,7 +220,8 @@ func (t *topicIDs) claim(d recentid.Digest) (idClaim, error) {
 func (t *topicIDs) admitLocked(now int64) error {
 	o := t.all
 	if now < t.gapEnd && !t.gapIn.IsDeleted() {
-		return fmt.Errorf("%w for another %v, because the RetentionBytes of %s has kept less than the window of %v; raise it, or lower Options.OnceWindow",
+		return fmt.Errorf("%w for another %v, because the RetentionBytes of %s has kept less than the window of %v; "+
+			"when that time is over, raise it, or lower Options.OnceWindow",
 			errIDsUnknown, time.Duration(t.gapEnd-now)*time.Millisecond, t.gapIn.Log.Partition(), o.window)
 	}
 	if t.table.Len()+len(t.pending) >= o.idsMax {

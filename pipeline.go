@@ -26,7 +26,8 @@ type PipelineOptions struct {
 	// With several workers, all inputs must have the same number of partitions, so that equal keys meet in one worker.
 	MoreTopics []string
 	// Workers is the number of goroutines that call the handler, at most 1,000; 0: 1. Partition i of each input
-	// belongs to worker i % Workers, so workers beyond the number of partitions get no records.
+	// belongs to worker i % Workers, so workers beyond the number of partitions get no records. That includes the
+	// partitions that are added later. The number may differ in each call.
 	Workers int
 	// StopAtEnd makes RunPipeline return once it has committed the records that a reader at ReadCommitted could
 	// see when it began to read. It may also handle some later ones.
@@ -39,7 +40,8 @@ type PipelineOptions struct {
 	// Flush, unless it is nil, is called by a worker before each of its commits, on the goroutine of its handler. So the
 	// handler may just collect copies of its records, and Flush writes them to another system, or sends each changed key
 	// once. What it sends is part of that commit. It may find nothing to do, and it is not called at a stop or after
-	// an error. So start each call of RunPipeline with nothing collected, because it handles those records again.
+	// an error of the handler. So start each call of RunPipeline with nothing collected, because it handles those
+	// records again.
 	Flush func(ctx context.Context, worker int, out *Output) error
 	// Tick, unless it is nil, is called by each worker about once a second, on the goroutine of its handler, even without
 	// input. Use it to close windows. The worker has handled every record that was appended to its partitions before
@@ -47,7 +49,7 @@ type PipelineOptions struct {
 	// A record gets its timestamp before it is appended, so allow for the linger and the clock of its producer.
 	//
 	// What Tick sends is committed like the output of a handler. If it sends nothing, nothing is written. With StopAtEnd,
-	// each worker calls it once, at the end, unless a transaction in its input stays ongoing for another second.
+	// each worker calls it once, when it has caught up, unless a transaction in its input stays ongoing for another second.
 	Tick func(ctx context.Context, worker int, caughtUp time.Time, out *Output) error
 }
 
