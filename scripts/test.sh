@@ -84,7 +84,7 @@ if [[ -z $packages ]]; then
 fi
 
 # The slowest packages start first, so that the others use the processors meanwhile.
-mapfile -t folders < <(selected ./broker ./cmd/oncelog ./internal/store/catalog ./log ./internal/test/{store,sim,clustersim} ./bench && echo "$packages")
+mapfile -t folders < <(selected ./broker ./cmd/oncelog ./internal/store/catalog ./log ./internal/test/{store,sim,clustersim,releases} ./bench && echo "$packages")
 echo "Compiling and testing. The first time, the first result takes some minutes."
 
 if [[ $mode == quick ]]; then

@@ -64,7 +64,9 @@ func unpack(t *testing.T, archive string) string {
 		if name := filepath.Join(dir, h.Name); h.Typeflag == tar.TypeDir {
 			check(os.Mkdir(name, h.FileInfo().Mode()))
 		} else {
-			check(os.WriteFile(name, must(io.ReadAll(r)), h.FileInfo().Mode()))
+			file := must(os.OpenFile(name, os.O_WRONLY|os.O_CREATE, h.FileInfo().Mode()))
+			must(io.Copy(file, r))
+			check(file.Close())
 		}
 	}
 }
