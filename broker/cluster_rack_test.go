@@ -71,6 +71,7 @@ func checkLeavesRack(t *testing.T, k *bed, fail func(node int32), more ...kgo.Op
 
 // TestCluster_FollowerNamesLeaderWithEveryError: franz-go leaves a follower only for a preferred replica.
 func TestCluster_FollowerNamesLeaderWithEveryError(t *testing.T) {
+	sample.Slow(t)
 	t.Parallel()
 	k := newBed(t, Options{})
 	k.inOneTerm(func(c *checks, leader, follower int32) {
@@ -103,6 +104,7 @@ func TestCluster_FollowerNamesLeaderWithEveryError(t *testing.T) {
 
 // TestCluster_TopicDeletedWhileFollowerWaits: the error ends a wait, and is repeated in the session.
 func TestCluster_TopicDeletedWhileFollowerWaits(t *testing.T) {
+	sample.Slow(t)
 	t.Parallel()
 	k := newBed(t, Options{})
 	follower := k.follower(k.inSync())

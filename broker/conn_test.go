@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // wire is a connection without a client library.
@@ -187,6 +188,7 @@ func TestAPIVersions_TooNew(t *testing.T) {
 // TestConn_NeverReads: a client that does not read its responses costs little memory, does not
 // disturb others, and does not keep the broker from stopping.
 func TestConn_NeverReads(t *testing.T) {
+	sample.Slow(t)
 	b := start(t, "", broker.Options{})
 	create(t, b, "orders", 1)
 	const size = 1 << 20
@@ -281,6 +283,7 @@ func TestConn_LargeRequestsShareABuffer(t *testing.T) {
 // TestConn_SmallRequestsReleaseALargeBuffer: a connection that stays busy does not keep the memory
 // of its largest request.
 func TestConn_SmallRequestsReleaseALargeBuffer(t *testing.T) {
+	sample.Slow(t)
 	const size = 40 << 20
 	heap := func() int64 {
 		var m runtime.MemStats

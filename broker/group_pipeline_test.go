@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // startBilling runs a pipeline of the group "billing" on "orders", until stop is called.
@@ -90,6 +91,7 @@ func TestGroup_WithRunningPipeline(t *testing.T) {
 
 // The pipeline runs on the store of the leader, which coordinates all groups.
 func TestCluster_GroupWithRunningPipeline(t *testing.T) {
+	sample.Slow(t)
 	k := newBed(t, Options{})
 	k.inOneTerm(func(c *checks, leader, _ int32) {
 		stop := startBilling(t, k.running[leader].Store())

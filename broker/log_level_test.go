@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // withLevel returns options with a log of their own, at the level info.
@@ -47,6 +48,7 @@ func TestLogLevel_Stored(t *testing.T) {
 
 // TestCluster_Configs: what is set at a follower counts there, and on the next leader.
 func TestCluster_Configs(t *testing.T) {
+	sample.Slow(t)
 	k := emptyBed(t, Options{Declared: []DeclaredTopic{{Name: "orders", Partitions: 3}}})
 	levels := map[int32]*slog.LevelVar{}
 	for id := range k.peers {

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/internal/memory"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 func limited(t *testing.T, o Options) *Broker {
@@ -43,6 +44,7 @@ func client(t *testing.T, b *Broker, o ...kgo.Opt) *kgo.Client {
 // TestMemory_HalfFrames: clients that send a half request and stop lose their connections when the
 // memory is needed and the spool is full, and others are served.
 func TestMemory_HalfFrames(t *testing.T) {
+	sample.Slow(t)
 	const size = 1 << 20
 	b := limited(t, Options{RequestBytesMax: 2 * size, MemoryMax: 4 * size})
 	b.patient.Store(int64(300 * time.Millisecond))

@@ -67,6 +67,7 @@ func whileGroupIsLocked(t *testing.T, b *Broker, do func()) {
 
 // TestOffsetCommit_TopicReplacedAfterLookup: the offset of the old topic is refused, and that of another topic is not.
 func TestOffsetCommit_TopicReplacedAfterLookup(t *testing.T) {
+	sample.Slow(t)
 	aloneAndInCluster(t, func(t *testing.T, b *Broker, _ string) {
 		p := newPipeline(t, b)
 		payments := createAgain(t, b, "payments")

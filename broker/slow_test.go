@@ -177,6 +177,7 @@ func withAndWithoutTLS(t *testing.T, test func(t *testing.T, secure bool)) {
 }
 
 func TestSlow_Uploads(t *testing.T) {
+	sample.Slow(t)
 	withAndWithoutTLS(t, func(t *testing.T, secure bool) {
 		k := newSlowBed(t, secure, oncelog.Options{})
 		for range slowClients { // These announce a request and send nothing.
@@ -249,6 +250,7 @@ func TestSlow_DownloadsFromFiles(t *testing.T) {
 
 // TestSlow_SpoolFails: a transfer that the spool refuses at any point continues in memory.
 func TestSlow_SpoolFails(t *testing.T) {
+	sample.Slow(t)
 	withAndWithoutTLS(t, func(t *testing.T, secure bool) {
 		var writesLeft atomic.Int64
 		faulty := faultfs.New(vfs.Machine(), faultfs.Plan{Hook: func(op faultfs.Op) error {
