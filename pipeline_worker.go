@@ -72,6 +72,9 @@ func (w *pipelineWorker) run() error {
 	var ends loopEnds
 	for {
 		partitions := len(w.reader.sources)
+		if w.o.StopAtEnd {
+			ends.request(w.reader)
+		}
 		found, err := w.fetch()
 		if err != nil {
 			return err

@@ -57,6 +57,10 @@ type Reader struct {
 	loans   loans
 	polls   polls
 
+	// checksAll makes the next fetch look at the sources after its end too. It is set after a seek, an error or a change
+	// of topics, so that a backlog elsewhere delays no error and no reset.
+	checksAll bool
+
 	layoutChanged <-chan struct{} // of the store's partitions when followTopic last looked; nil until then
 	share         partitionShare  // of the topic's partitions that it reads
 	unfollowed    []*unfollowed   // its topics, unless it follows new partitions
@@ -435,8 +439,8 @@ func (r *Reader) Poll(ctx context.Context, limit int) ([]Record, error) {
 }
 
 // pollMore stores the next record in l, and reports whether there is one without a wait. It fetches on, so that small
-// fetches do not make the caller's transactions small, and adds their size to fetched. It leaves errors to the next
-// call, which meets them again.
+// fetches do not make the caller's transactions small, and adds their size to fetched. It leaves errors and resets to the
+// next call, which meets them again after the caller has got the records before them.
 func (r *Reader) pollMore(ctx context.Context, l *loan, fetched *int) bool {
 	for {
 		found, err := r.deliver(l)
@@ -447,7 +451,7 @@ func (r *Reader) pollMore(ctx context.Context, l *loan, fetched *int) bool {
 			r.drop()
 			return false
 		}
-		if any, _ := r.fetch(ctx, readChanged); !any || r.ahead.bytes == 0 {
+		if any, _ := r.fetch(ctx, readOn); !any {
 			return false
 		}
 		*fetched += r.ahead.bytes
@@ -497,6 +501,7 @@ func (r *Reader) Scan(ctx context.Context, each func(*Record) error) error {
 	defer r.endLoop(l)
 	l.fetched = nil
 	for {
+		l.ends.request(r)
 		results, any, err := r.fetchResults(ctx, readInPlace)
 		if err == nil {
 			l.ends.note(r, results)
@@ -593,6 +598,9 @@ func (r *Reader) yieldRecords(ctx context.Context, mode readMode, yield func(*Re
 		if !found {
 			if l.ends.areReached() {
 				return nil
+			}
+			if mode != readWaiting {
+				l.ends.request(r)
 			}
 			if any, err := r.fetch(ctx, mode); err != nil || !any {
 				return err
@@ -714,10 +722,19 @@ type loopEnd struct {
 	seeks  int // of the source at that fetch
 }
 
-// note takes the ends from the results of a fetch of all sources, unless they are known. After a seek it takes them
-// again, because the new position may belong to another log.
+// areKnown reports whether the ends were taken since the last seek, whose position may belong to another log.
+func (e loopEnds) areKnown() bool { return len(e) > 0 && !slices.ContainsFunc(e, loopEnd.isOutdated) }
+
+// request makes the next fetch return a result for every source, if note needs them.
+func (e loopEnds) request(r *Reader) {
+	if !e.areKnown() {
+		r.checksAll = true
+	}
+}
+
+// note takes the ends from the results of the fetch after request, unless they are known.
 func (e *loopEnds) note(r *Reader, results []FetchResult) {
-	if len(*e) > 0 && !slices.ContainsFunc(*e, loopEnd.isOutdated) {
+	if e.areKnown() {
 		return
 	}
 	*e = (*e)[:0]

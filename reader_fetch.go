@@ -26,6 +26,7 @@ const (
 	readInPlace                 // the same, for Scan
 	readWaiting                 // copies, as soon as there are any
 	readChanged                 // the same without a wait
+	readOn                      // readChanged for a caller that holds records, so it reports nothing and resets no source
 	readNow                     // readCopies without a wait for the bucket
 )
 
@@ -40,17 +41,20 @@ func (r *Reader) fetch(ctx context.Context, mode readMode) (bool, error) {
 	return any, err
 }
 
-// fetchResults returns a result for each of r.reading, and whether it is worth going on. The
+// fetchResults returns a result for each of r.reading up to the end of the fetch, and whether it is worth going on. The
 // results are nil after an error or a reset.
 func (r *Reader) fetchResults(ctx context.Context, mode readMode) (results []FetchResult, any bool, err error) {
 	if r.closed.Load() {
 		return nil, false, errReaderClosed
 	}
 	r.drop()
+	if mode == readOn && r.view().catalog.LayoutChanged() != r.layoutChanged {
+		return nil, false, nil
+	}
 	if err := r.followTopic(ctx); err != nil {
 		return nil, false, err
 	}
-	o := FetchOptions{Isolation: r.options.Isolation, BytesMax: r.fetchBytes(), Results: r.results, inTurns: true}
+	o := FetchOptions{Isolation: r.options.Isolation, BytesMax: r.fetchBytes(), Results: r.results, inTurns: true, checksAll: r.checksAll}
 	r.ahead.bytes = 0
 	switch {
 	case mode == readInPlace:
@@ -63,7 +67,7 @@ func (r *Reader) fetchResults(ctx context.Context, mode readMode) (results []Fet
 	case mode == readCopies: // an append can return before it has ended the watches, so all sources are read
 		r.askAll()
 		results, err = r.fetchView(ctx, o)
-	case mode == readNow, mode == readChanged && r.store.options.ReadOnly:
+	case mode == readNow, mode != readWaiting && r.store.options.ReadOnly:
 		r.askAll()
 		o.NoBucketWait = true
 		results, err = r.fetchView(ctx, o)
@@ -76,13 +80,20 @@ func (r *Reader) fetchResults(ctx context.Context, mode readMode) (results []Fet
 	if err != nil {
 		return nil, false, err
 	}
+	if slices.ContainsFunc(results, hasFailed) { // the results of the others are read again
+		closeAll(results)
+		r.checksAll = true
+		if mode == readOn {
+			return nil, false, nil
+		}
+		err := r.resetFailed(results)
+		return nil, err == nil, err
+	}
+	if len(results) == len(r.reading) {
+		r.checksAll = false
+	}
 	for i := range results {
 		f := &results[i]
-		if f.Err != nil { // the results of the others are read again
-			closeAll(results)
-			err := r.reset(r.reading[i], f.Err)
-			return nil, err == nil, err
-		}
 		if v := &r.reading[i].view; f.Len() == 0 && f.NextOffset() > v.Position { // compaction has left no batch before the end
 			v.Position = f.NextOffset()
 		}
@@ -187,6 +198,7 @@ func (r *Reader) fetchChanged(ctx context.Context, o FetchOptions, waits bool) (
 	o.NoBucketWait = true // a fetch that waits for the bucket would not notice the watched sources
 	for {
 		r.askDue()
+		o.checksAll = r.checksAll
 		results, err := r.store.Fetch(ctx, r.asked, o)
 		if err != nil {
 			return nil, err
@@ -226,6 +238,8 @@ func (r *Reader) fetchChanged(ctx context.Context, o FetchOptions, waits bool) (
 // endsWait reports whether a result has batches or an error.
 func endsWait(f FetchResult) bool { return f.Err != nil || f.Len() > 0 }
 
+func hasFailed(f FetchResult) bool { return f.Err != nil }
+
 // watchIdle watches the sources that had nothing to read. The others stay due. If found is set,
 // a result can be empty because its batches did not fit beside those of another.
 func (r *Reader) watchIdle(results []FetchResult, found bool) {
@@ -239,6 +253,7 @@ func (r *Reader) watchIdle(results []FetchResult, found bool) {
 			r.markDue(s)
 		}
 	}
+	r.due = append(r.due, r.reading[len(results):]...) // The fetch has ended before them.
 }
 
 // watch makes a source due when the end of what its partition shows differs from seen. It
@@ -448,6 +463,7 @@ func (r *Reader) followTopic(ctx context.Context) error {
 		return err
 	}
 	r.layoutChanged = layout
+	r.checksAll = true
 	if !slices.Equal(sources, r.sources) {
 		r.replaceSources(sources)
 	}

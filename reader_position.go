@@ -217,6 +217,7 @@ func (r *Reader) locateFor(s *source, to Start) (int64, error) {
 func (r *Reader) moveTo(s *source, offset int64) {
 	r.drop()
 	r.ahead.bytes = 0
+	r.checksAll = true
 	s.view.Position, s.seeks = offset, s.seeks+1
 	r.markDue(s)
 }
@@ -319,6 +320,20 @@ func (r *Reader) resetsTo(err error) (Start, bool) {
 		return Latest(), true
 	}
 	return Earliest(), true
+}
+
+// resetFailed resets the sources of all results with an error, so that the fetch is repeated only once. It returns the
+// first error that ends the reader.
+func (r *Reader) resetFailed(results []FetchResult) error {
+	for i := range results {
+		if results[i].Err == nil {
+			continue
+		}
+		if err := r.reset(r.reading[i], results[i].Err); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // reset moves a source to another position if its own is out of range, and reports that as an

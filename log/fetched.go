@@ -44,6 +44,7 @@ type fetchState struct {
 	end        int64 // position in the segment after the batches that were found
 	bytes      []byte
 	filler     bool       // see tiering.IsFiller
+	isCut      bool       // see held.IsCut
 	txns       txnRuns    // at read_committed, in segments that existed when the log was loaded
 	indexCheck indexCheck // of Aborted, against txns
 	buffer     *bufpool.Buffer
@@ -124,6 +125,10 @@ func (f *Fetched) NextOffset() int64 {
 	}
 	return f.next
 }
+
+// IsCut reports whether the batches of f end before their segment does. A result that has the last batch of a segment is
+// not cut, however close it comes to its limit.
+func (held) IsCut(f *Fetched) bool { return f.isOpen() && f.isCut }
 
 // WriteTo writes the batches to w, and returns the number of bytes written.
 func (f *Fetched) WriteTo(w io.Writer) (int64, error) {
@@ -219,6 +224,7 @@ func (f *Fetched) endLease(lease uint64) *fetchState {
 	}
 	bufpool.Put(s.buffer)
 	s.from, s.next, s.end, s.bytes, s.buffer, s.filler = 0, 0, 0, nil, nil, false
+	s.isCut = false
 	s.aborted = f.Aborted[:0]
 	f.Frontiers, f.Aborted, f.fetchState = Frontiers{}, nil, nil
 	return s
@@ -231,6 +237,7 @@ func (f *Fetched) isOpen() bool { return f != nil && f.fetchState != nil }
 func (f *Fetched) clear() {
 	f.hold(nil)
 	f.bytes, f.next, f.Aborted, f.filler = nil, f.from, f.Aborted[:0], false
+	f.isCut = false
 }
 
 // capacity returns the size of the buffer.

@@ -173,10 +173,10 @@ func (t *tiering) Persist(ctx context.Context) error {
 
 // Remote returns the result of a read at offset that has found the batches up to next in a bucket.
 // It copies them. aborted has the aborted transactions that overlap them, and may be nil if there
-// are no batches. at are the frontiers from before the read.
+// are no batches. at are the frontiers from before the read. isCut is set if their segment goes on after them.
 //
 // Errors: that of the budget.
-func (t *tiering) Remote(at Frontiers, offset, next int64, batches []byte, aborted *index.Txn, o ReadOptions) (*Fetched, error) {
+func (t *tiering) Remote(at Frontiers, offset, next int64, batches []byte, isCut bool, aborted *index.Txn, o ReadOptions) (*Fetched, error) {
 	if len(batches) > 0 && o.Budget != nil {
 		if err := o.Budget.Take(len(batches)); err != nil {
 			return nil, err
@@ -189,6 +189,7 @@ func (t *tiering) Remote(at Frontiers, offset, next int64, batches []byte, abort
 	}
 	f.bytes = f.grow(len(batches))
 	copy(f.bytes, batches)
+	f.isCut = isCut
 	if o.Isolation == ReadCommitted && !o.Replica {
 		f.Aborted, _ = aborted.Overlapping(f.Aborted[:0], offset, next)
 	}

@@ -21,6 +21,9 @@ func CheckIsolation(i log.Isolation) error { return log.Hold(nil, owner.Store())
 // Intact returns log.ErrFault if the bytes of f have changed.
 func Intact(f *log.Fetched) error { return log.Hold(nil, owner.Store()).Intact(f) }
 
+// IsCut reports whether the batches of f end before their segment does.
+func IsCut(f *log.Fetched) bool { return log.Hold(nil, owner.Store()).IsCut(f) }
+
 // AllowLate returns the options of a read that may leave the batches from a byte of its result on to VerifyTo.
 func AllowLate(o log.ReadOptions, from int) log.ReadOptions {
 	return log.Hold(nil, owner.Store()).AllowLate(o, from)

@@ -143,14 +143,14 @@ func (r *Reader) readRemote(l *log.Log, absent *log.RemoteError, o log.ReadOptio
 	}
 	if !q.NoOversize || q.BytesMax > 1 { // otherwise the response is full, and a download would be wasted
 		err = r.fetcher.Read(q, func(b fetcher.Batches) (err error) {
-			f, err = hook.Log(l).Tier().Remote(at, offset, b.Next, b.Bytes, b.Aborted, o)
+			f, err = hook.Log(l).Tier().Remote(at, offset, b.Next, b.Bytes, b.Next < info.Next, b.Aborted, o)
 			return err
 		})
 		if pending, err = outcomeOf(err, absent); pending == nil {
 			return f, nil, err
 		}
 	}
-	f, err = hook.Log(l).Tier().Remote(at, offset, offset, nil, nil, o)
+	f, err = hook.Log(l).Tier().Remote(at, offset, offset, nil, false, nil, o)
 	return f, pending, err
 }
 
