@@ -3,6 +3,7 @@ package raftlog
 import (
 	"bytes"
 	"fmt"
+	"slices"
 
 	"github.com/oncelog/oncelog/batch"
 )
@@ -10,7 +11,7 @@ import (
 // An entry has many batches, and each node may have lost others of them. So the unit of repair is the batch, which has
 // a checksum of its own. One rule covers both the filling and the repair of a damaged entry: its place takes every
 // batch that is intact in the segments, in the place itself, or in what another node has sent. The entry's checksum
-// shows when it is whole.
+// shows when it is whole. Until then, no batch that is intact in a written place is overwritten.
 
 // Remains returns the data of an outlined entry, in which damaged batches may have any bytes. Any goroutine may call it.
 // Errors: ErrTrimmed if the log has no such entry, those of a read.
@@ -85,54 +86,109 @@ func (l *Log) gather(o *outline, data, other []byte) (gathered, error) {
 		clear(data)
 		return gathered{isPlaced: true}, nil
 	}
-	// An unwritten place has old bytes of its file, which do not end with the checksum of this entry. A written one
-	// comes first, because the segments may have changed since.
-	if bytes.HasSuffix(placed, data[max(len(data)-SumBytes, 0):]) {
+	if isWritten(placed, data, other, references) { // It comes first, because the segments may have changed since.
 		fromSegments := bytes.Clone(data)
 		for _, r := range references {
 			copy(data[r.at:], placed[r.at:][:r.length])
 		}
 		o.merge(data, fromSegments, references)
 	}
-	if other != nil {
-		o.merge(data, other, references)
+	o.merge(data, other, references)
+	withPlaced := bytes.Clone(data)
+	o.merge(withPlaced, placed, references)
+	if o.check(withPlaced) == nil {
+		copy(data, withPlaced)
+		return gathered{isWhole: true}, nil
 	}
-	return gathered{isWhole: o.check(data) == nil, isPlaced: bytes.Equal(data, placed)}, nil
+	isUseless := len(intactBatches(data, references)) == 0
+	return gathered{isPlaced: isUseless || bytes.Equal(data, placed)}, nil
 }
 
-// merge copies the batches that are intact only in another version of the data.
-func (o *outline) merge(data, other []byte, references []reference) {
-	type rival struct {
-		pos   int
-		batch batch.Batch
+// isWritten reports whether the place of an entry has been written. Otherwise it has old bytes of its file, which
+// neither end with the checksum of this entry nor have one of its batches. other may be nil.
+func isWritten(placed, fromSegments, other []byte, references []reference) bool {
+	if bytes.HasSuffix(placed, fromSegments[max(len(fromSegments)-SumBytes, 0):]) {
+		return true
 	}
-	var rivals []rival // batches of other that differ from one that looks intact too
+	return slices.ContainsFunc(intactBatches(placed, references), func(b placedBatch) bool {
+		return b.isIn(fromSegments) || b.isIn(other)
+	})
+}
+
+// merge copies the batches that are intact only in another version of the data, which may be nil.
+//
+// A batch can look intact and still be wrong: its checksum covers neither its offset nor its leader epoch, and a segment
+// that has changed has other batches, of any size. So a batch that would change an intact one is only a rival. Rivals
+// are taken only if the checksum of the entry proves them right.
+func (o *outline) merge(data, other []byte, references []reference) {
+	if other == nil || o.check(data) == nil {
+		return
+	}
+	isIntact := make([]bool, len(data))
+	for _, b := range intactBatches(data, references) {
+		for i := range b.bytes {
+			isIntact[b.pos+i] = true
+		}
+	}
+	var rivals []placedBatch
+	for _, b := range intactBatches(other, references) {
+		isRival := false
+		for i, value := range b.bytes {
+			isRival = isRival || (isIntact[b.pos+i] && data[b.pos+i] != value)
+		}
+		if isRival {
+			rivals = append(rivals, b)
+		} else {
+			copy(data[b.pos:], b.bytes)
+		}
+	}
+	if o.check(data) == nil || o.completeWith(data, rivals) {
+		return
+	}
+	for i := range rivals {
+		if o.completeWith(data, rivals[i:i+1]) {
+			return
+		}
+	}
+}
+
+// completeWith copies some batches into data if that makes the entry whole, and reports whether it has.
+func (o *outline) completeWith(data []byte, batches []placedBatch) bool {
+	trial := bytes.Clone(data)
+	for _, b := range batches {
+		copy(trial[b.pos:], b.bytes)
+	}
+	if o.check(trial) != nil {
+		return false
+	}
+	copy(data, trial)
+	return true
+}
+
+// placedBatch is a batch and its position in the data of an entry.
+type placedBatch struct {
+	pos   int
+	bytes []byte
+}
+
+// isIn reports whether a version of the data, which may be nil, has the batch.
+func (b placedBatch) isIn(data []byte) bool {
+	return data != nil && bytes.HasPrefix(data[b.pos:], b.bytes)
+}
+
+// intactBatches returns the batches with a right checksum in the referred parts of data.
+func intactBatches(data []byte, references []reference) (found []placedBatch) {
 	for _, r := range references {
 		end := r.at + r.length
 		for pos := r.at; pos < end; {
-			own, theirs := intactBatch(data[pos:end]), intactBatch(other[pos:end])
-			switch {
-			case own == nil && theirs == nil:
-				pos++ // The length of a damaged batch is unknown.
-			case own == nil:
-				pos += copy(data[pos:], theirs)
-			default:
-				if theirs != nil && !bytes.Equal(own, theirs) {
-					rivals = append(rivals, rival{pos, theirs})
-				}
-				pos += len(own)
+			b := intactBatch(data[pos:end])
+			if b != nil {
+				found = append(found, placedBatch{pos, b})
 			}
+			pos += max(len(b), 1) // The length of a damaged batch is unknown.
 		}
 	}
-	// The checksum of a batch does not cover its offset and its leader epoch, so that of the entry decides.
-	for _, r := range rivals {
-		own := bytes.Clone(data[r.pos:][:len(r.batch)])
-		copy(data[r.pos:], r.batch)
-		if o.check(data) == nil {
-			return
-		}
-		copy(data[r.pos:], own)
-	}
+	return found
 }
 
 // intactBatch returns the batch at the start of b, or nil unless its checksum is right.

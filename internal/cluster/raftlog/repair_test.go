@@ -47,11 +47,14 @@ func TestRepair_TakesOnlyTheDataOfTheEntry(t *testing.T) {
 }
 
 // batchesOf returns four batches of equal size, whose values have a letter.
-func batchesOf(t *testing.T, letter byte) (all []byte) {
-	for i := range 4 {
+func batchesOf(t *testing.T, letter byte) []byte { return batchesWith(t, letter, 900, 900, 900, 900) }
+
+// batchesWith returns a batch for each size of a value.
+func batchesWith(t *testing.T, letter byte, sizes ...int) (all []byte) {
+	for i, size := range sizes {
 		var b batch.Builder
 		b.Reset(all, batch.Plain)
-		b.Add(int64(i), nil, bytes.Repeat([]byte{letter}, 900))
+		b.Add(int64(i), nil, bytes.Repeat([]byte{letter}, size))
 		var err error
 		all, err = b.Finish()
 		must(t, err)
@@ -112,6 +115,60 @@ func TestRepair_JoinsTheIntactBatches(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The second batch is damaged on all nodes. The segment of this node or of the other one has since got a longer batch in
+// that position, which reaches into the third one. Only a later node has the second batch, and lacks the third.
+func TestRepair_KeepsIntactBatchesFromLongerOnes(t *testing.T) {
+	batches, id := batchesOf(t, 'a'), ID{origin.Index + 1, 3}
+	size := len(batches) / 4
+	longer := batchesWith(t, 'b', 1500)
+	for _, isOwn := range []bool{true, false} {
+		t.Run(fmt.Sprint("own segment=", isOwn), func(t *testing.T) {
+			b := bedWithBatches(t, batches)
+			edit(t, b.mem, segmentName, flip(int64(size+500)))
+			must(t, b.load(b.mem.KillClone()))
+			must(t, b.segment.Truncate(0))
+			useless := make([]byte, len(b.entries[0].Data))
+			if isOwn {
+				_, err := b.segment.WriteAt(longer, int64(size))
+				must(t, err)
+			} else {
+				copy(useless[len("head")+size:], longer)
+			}
+			if b.log.Repair(id, useless) == nil {
+				t.Fatal("the entry is whole without its second batch")
+			}
+			later := slices.Clone(b.entries[0].Data)
+			later[2*size+500]++
+			must(t, b.log.Repair(id, later))
+			b.wantEntriesAfterPowerLoss()
+		})
+	}
+}
+
+// The segment is gone, and the filled entry has lost its last bytes, which show that its place was written. Each other
+// node lacks another batch.
+func TestRepair_KeepsAPlaceWithADamagedEnd(t *testing.T) {
+	batches, id := batchesOf(t, 'a'), ID{origin.Index + 1, 3}
+	size := len(batches) / 4
+	b := bedWithBatches(t, batches)
+	must(t, b.segment.Truncate(0))
+	o := b.log.outlineOf(id)
+	for _, back := range []int64{1, 100} {
+		edit(t, b.mem, o.file.Name(), flip(o.slot.end()-back))
+	}
+	must(t, b.load(b.mem.KillClone()))
+	onlyFirst, onlyLast := make([]byte, o.slot.size), make([]byte, o.slot.size)
+	copy(onlyFirst[len("head"):], batches[:size])
+	copy(onlyLast[len("head")+3*size:], batches[3*size:])
+	for _, useless := range [][]byte{make([]byte, o.slot.size), onlyFirst} {
+		if b.log.Repair(id, useless) == nil {
+			t.Fatal("the entry is whole without its last batch")
+		}
+	}
+	must(t, b.log.Repair(id, onlyLast))
+	b.wantEntriesAfterPowerLoss()
 }
 
 // The first node has lost its segment, and each of the others one batch.
