@@ -51,7 +51,7 @@ func (n *Node) keepCheckpoints() {
 }
 
 // measureSpace returns the free space, or -1 if that is unknown. Before the disk counts as full, the store and the
-// Raft log give back what they have allocated in advance.
+// Raft log give back what they have allocated in advance, and the log gives up the segments that were removed.
 func (n *Node) measureSpace() int64 {
 	free, _ := vfs.Space(n.dir.FS(), n.dir.Path())
 	if ranFull := n.ranFull.Swap(false); !ranFull && !n.isLow(free) {
@@ -64,7 +64,10 @@ func (n *Node) measureSpace() int64 {
 		n.giveBack(o)
 	}
 	free, _ = vfs.Space(n.dir.FS(), n.dir.Path())
-	soonFree := n.log.GiveBack()
+	leave := n.tasks.alone()
+	soonFree, _ := n.log.FillLinked() // The next call tries again after a shortage, and the log reports any other error.
+	leave()
+	soonFree += n.log.GiveBack()
 	if free < 0 {
 		return free
 	}

@@ -71,13 +71,14 @@
 //  2. A follower puts the portions behind the published end of their segments, so no uncommitted batch enters a
 //     partition, and a replaced entry needs no truncation; see log/ahead.go.
 //  3. Nothing in the directory is changed except through the file system of package pins. Before bytes change to which
-//     the log refers, it copies their entries into space that it has reserved; see raftlog/fill.go.
+//     the log refers, it copies their entries into space that it has reserved; see raftlog/fill.go. To a segment
+//     that is removed it keeps a link instead, so an entry that deletes a topic or records copies nothing; see
+//     raftlog/link.go.
 //
 // The cost is that a node has one copy of its newest bulk data instead of two, so damage there needs another node;
 // see repair_entry.go. Recovery cuts the partitions at their recovery points, so a node that has crashed or was deposed first
-// copies the entries since its last checkpoint. Segments that are removed while the log still has their entries are
-// written twice after all. Filling only the entries that some node still needs would save that, but it would need a
-// rule for each reason to read an entry.
+// copies the entries since its last checkpoint. A follower that ends a segment early copies the entries that it has
+// written ahead there and not yet applied.
 //
 // # State that is not replicated
 //

@@ -234,7 +234,12 @@ func (l *loop) discard(damage *raftlog.EntryError) bool {
 		return false
 	}
 	l.log.Discard(damage.Index)
-	l.event(EventDamage, "%v; a copy of the store replaces the entries up to it", damage)
+	// A trimmed entry protects no segment, and may return after a crash. The store finds damage in its segments itself.
+	_, h := l.shared()
+	mayBeTrimmed := damage.Index <= h.checkpoint && len(damage.Segments) > 0 && damage.Err == nil
+	if !mayBeTrimmed {
+		l.event(EventDamage, "%v; a copy of the store replaces the entries up to it", damage)
+	}
 	return true
 }
 

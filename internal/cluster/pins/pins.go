@@ -3,7 +3,8 @@
 // A node's Raft log refers to bytes in the segments instead of storing them again. The store knows nothing of that.
 // It gets an FS of this package, which sees every way in which a file can lose bytes: a write, a truncation, a writable
 // mapping, a removal, and a rename of the file or of a directory above it. If such an operation touches pinned bytes,
-// their holders are rescued first, and if that fails, the operation fails and has changed nothing.
+// their holders are rescued first, and if that fails, the operation fails and has changed nothing. A file that is only
+// removed keeps its bytes, so its holders may keep the file instead.
 //
 // Recovery, retention, compaction, erasure, tiering, deleted topics, copies, repairs and a detach therefore need no
 // code of their own, and neither will anything that is added later.
@@ -11,6 +12,7 @@ package pins
 
 import (
 	"io/fs"
+	"maps"
 	"math"
 	"os"
 	"path/filepath"
@@ -31,6 +33,7 @@ type Range struct {
 type FS[H comparable] struct {
 	vfs.Wrapper
 	rescue func([]H) error
+	keep   func(name string, holders []H) bool
 
 	mu       sync.Mutex          // leaf; guards all below, and the nodes
 	nodes    map[string]*node[H] // of the files that are open for writing or have pins, by name
@@ -60,8 +63,11 @@ func (s span) overlaps(other span) bool { return s.from < other.to && other.from
 // New returns an FS without pins. It calls rescue before an operation that touches the pins of some holders, on that
 // operation's goroutine. rescue may be called concurrently, with the same holder several times, and with holders that
 // were just released. It should release those that no longer need their bytes.
-func New[H comparable](fsys vfs.FS, rescue func([]H) error) *FS[H] {
-	return &FS[H]{Wrapper: vfs.Wrapper{FS: fsys}, rescue: rescue, nodes: map[string]*node[H]{}, below: map[string]int{}}
+//
+// Before a file with pins is removed or replaced, the FS calls keep in the same way. If that returns true, the holders
+// no longer need the name of the file, and are not rescued.
+func New[H comparable](fsys vfs.FS, rescue func([]H) error, keep func(name string, holders []H) bool) *FS[H] {
+	return &FS[H]{Wrapper: vfs.Wrapper{FS: fsys}, rescue: rescue, keep: keep, nodes: map[string]*node[H]{}, below: map[string]int{}}
 }
 
 // Hold pins bytes of a file that is open for writing, and reports whether it did. It declines while an operation that
@@ -205,7 +211,7 @@ func (p *FS[H]) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, err
 // Remove implements vfs.FS.
 func (p *FS[H]) Remove(name string) error {
 	clean := filepath.Clean(name)
-	return p.unname([]string{clean}, func() error {
+	return p.unname([]string{clean}, nil, func() error {
 		err := p.FS.Remove(name)
 		if err == nil {
 			p.move(clean, "")
@@ -217,28 +223,57 @@ func (p *FS[H]) Remove(name string) error {
 // Rename implements vfs.FS.
 func (p *FS[H]) Rename(oldname, newname string) error {
 	from, to := filepath.Clean(oldname), filepath.Clean(newname)
-	return p.unname([]string{from, to}, func() error {
+	removed, moved, target := []string{to}, []string{from}, to
+	if awaitsRemoval(to) {
+		removed, moved, target = []string{to, from}, nil, ""
+	}
+	return p.unname(removed, moved, func() error {
 		err := p.FS.Rename(oldname, newname)
 		if err == nil && from != to {
 			p.move(to, "")
-			p.move(from, to)
+			p.move(from, target)
 		}
 		return err
 	})
 }
 
-// unname calls an operation that takes some names away from their files and directories.
-func (p *FS[H]) unname(names []string, do func() error) error {
-	var holders []H
-	p.mu.Lock()
-	p.unnaming = append(p.unnaming, names...)
+// awaitsRemoval reports whether a name is of the kind that Kafka and the store give to a segment or a partition before
+// they remove it. Nothing changes such a file, or renames it again.
+func awaitsRemoval(name string) bool {
+	return strings.HasSuffix(name, ".deleted") || strings.HasSuffix(name, "-delete")
+}
+
+// holdersLocked returns the holders of the files within some names, by the name of each file.
+func (p *FS[H]) holdersLocked(names []string) map[string][]H {
+	holders := map[string][]H{}
 	for _, name := range names {
 		for _, n := range p.withinLocked(name) {
-			holders = n.appendHolders(holders, wholeFile)
+			if len(n.pins) > 0 {
+				holders[n.name] = n.appendHolders(nil, wholeFile)
+			}
 		}
 	}
+	return holders
+}
+
+// unname calls an operation that takes some names away from their files and directories. The moved ones get other
+// names, under which they may change.
+func (p *FS[H]) unname(removed, moved []string, do func() error) error {
+	names := slices.Concat(removed, moved)
+	p.mu.Lock()
+	p.unnaming = append(p.unnaming, names...)
+	ofRemoved, ofMoved := p.holdersLocked(removed), p.holdersLocked(moved)
 	p.mu.Unlock()
 
+	var holders []H
+	for _, some := range ofMoved {
+		holders = append(holders, some...)
+	}
+	for _, name := range slices.Sorted(maps.Keys(ofRemoved)) { // The order keeps simulations deterministic.
+		if !p.keep(name, ofRemoved[name]) {
+			holders = append(holders, ofRemoved[name]...)
+		}
+	}
 	err := p.rescueAll(holders)
 	if err == nil {
 		err = do()
@@ -253,12 +288,14 @@ func (p *FS[H]) unname(names []string, do func() error) error {
 }
 
 // move follows the rename of a file or directory, or with an empty target its removal. Pins that are left refer to the
-// old name, so they end.
+// old name, so a rename ends them. Those of a removed file still guard it against the descriptors that are open.
 func (p *FS[H]) move(from, to string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, n := range p.withinLocked(from) {
-		n.pins = nil
+		if to != "" {
+			n.pins = nil
+		}
 		if to == "" || n.writers == 0 {
 			p.nameLocked(n, "")
 		} else {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -33,6 +34,8 @@ type bed struct {
 	file    vfs.File
 	rescued []string
 	refusal error
+	keeps   bool
+	kept    []string
 }
 
 func newBed(t *testing.T) *bed {
@@ -41,6 +44,10 @@ func newBed(t *testing.T) *bed {
 		b.wantIntact(t)
 		b.rescued = append(b.rescued, holders...)
 		return b.refusal
+	}, func(file string, _ []string) bool {
+		b.wantIntact(t)
+		b.kept = append(b.kept, file)
+		return b.keeps
 	})
 	must(t, errors.Join(b.Mkdir("data", 0o755), b.Mkdir("data/t-0", 0o755), b.Mkdir("data/t-01", 0o755)))
 	must(t, errors.Join(vfs.WriteTemp(b, name, content), vfs.WriteTemp(b, "data/t-0/other", nil)))
@@ -82,7 +89,9 @@ var harmful = map[string]func(*bed) error{
 		return err
 	},
 	"removal":                    func(b *bed) error { return b.Remove(name) },
-	"rename":                     func(b *bed) error { return b.Rename(name, name+".deleted") },
+	"removal of the segment":     func(b *bed) error { return b.Rename(name, name+".deleted") },
+	"removal of the partition":   func(b *bed) error { return b.Rename("data/t-0", "data/t-0.1f-delete") },
+	"rename":                     func(b *bed) error { return b.Rename(name, name+".cut") },
 	"replacement":                func(b *bed) error { return b.Rename("data/t-0/other", name) },
 	"rename of the directory":    func(b *bed) error { return b.Rename("data/t-0/", "data/gone") },
 	"rename of the one above it": func(b *bed) error { return b.Rename("data", "gone") },
@@ -104,6 +113,28 @@ func TestFS_RescuesBeforeAnyLoss(t *testing.T) {
 			must(t, do(b))
 			if !slices.Equal(b.rescued, []string{"entry", "entry"}) {
 				t.Errorf("rescued %q", b.rescued)
+			}
+		})
+	}
+}
+
+func TestFS_KeepsOnlyRemovedFiles(t *testing.T) {
+	for what, do := range harmful {
+		t.Run(what, func(t *testing.T) {
+			b := newBed(t)
+			b.keeps = true
+			b.Restore("entry", pinned)
+			must(t, do(b))
+			isRemoval := strings.HasPrefix(what, "removal") || what == "replacement"
+			if isRemoval != slices.Equal(b.kept, []string{name}) || isRemoval != (len(b.rescued) == 0) {
+				t.Fatalf("kept %q, and rescued %q", b.kept, b.rescued)
+			}
+			if !isRemoval {
+				return
+			}
+			b.rescue = func([]string) error { return errors.ErrUnsupported }
+			if b.file.Truncate(0) == nil {
+				t.Error("an open descriptor cuts the file that was kept")
 			}
 		})
 	}
@@ -158,5 +189,5 @@ func TestHold_FollowsTheOpenFile(t *testing.T) {
 }
 
 func TestFS_PassesOptionalMethodsOn(t *testing.T) {
-	vfstest.CheckWrapper(t, func(inner vfs.FS) vfs.FS { return New[string](inner, nil) })
+	vfstest.CheckWrapper(t, func(inner vfs.FS) vfs.FS { return New[string](inner, nil, nil) })
 }

@@ -2,7 +2,6 @@ package raftlog
 
 import (
 	"cmp"
-	"path/filepath"
 	"slices"
 	"sync/atomic"
 
@@ -34,11 +33,10 @@ func (l *Log) PlanBulk(entries []*pb.Entry, portions []quorum.Portion) *Bulk {
 	b := &Bulk{log: l, entries: entries, portions: portions, decoded: make([]decodedOutline, len(entries))}
 	b.missing.Store(int64(len(portions)))
 	for _, p := range portions {
-		path, err := filepath.Rel(filepath.Dir(l.dir), p.Path)
-		if err != nil || !filepath.IsLocal(path) {
+		path, isLocal := l.pathOf(p.Path)
+		if !isLocal {
 			return nil
 		}
-		path = filepath.ToSlash(path)
 		for _, f := range p.Frames {
 			d := &b.decoded[f.Entry]
 			d.references = append(d.references, reference{at: f.At, length: len(f.Batches), pos: p.Pos, path: path})

@@ -112,7 +112,7 @@ func (b *bulkBed) wantEntriesAfterPowerLoss() {
 func (b *bulkBed) hasCopy() bool {
 	names, err := b.log.names()
 	must(b.t, err)
-	return slices.ContainsFunc(names, func(name string) bool {
+	return slices.ContainsFunc(slices.DeleteFunc(names, isLink), func(name string) bool {
 		content, err := vfs.ReadFile(b.mem, name, 1<<20)
 		must(b.t, err)
 		return bytes.Contains(content, b.entries[len(b.entries)-1].Data[:6000])
@@ -130,7 +130,10 @@ func TestBulk_WritesOnceUntilTheSegmentChanges(t *testing.T) {
 	if b.hasCopy() {
 		t.Fatal("the log has a copy")
 	}
-	must(t, errors.Join(b.store.Remove(segmentName), b.store.SyncDir(".")))
+	must(t, errors.Join(b.store.Rename(segmentName, "other"), b.store.SyncDir(".")))
+	if !b.hasCopy() {
+		t.Fatal("the log has no copy")
+	}
 	b.wantEntries()
 	b.wantEntriesAfterPowerLoss()
 	must(t, b.segment.Truncate(0)) // It finds that the earlier process has filled the entries.
@@ -286,11 +289,11 @@ func TestClose_KeepsThePinsAndForgetDoesNot(t *testing.T) {
 	b := newBulkBed(t)
 	b.write()
 	must(t, b.log.Close())
-	if b.store.Remove(segmentName) == nil {
-		t.Fatal("the segment is removed after Close")
+	if b.segment.Truncate(0) == nil {
+		t.Fatal("the segment is cut after Close")
 	}
 	b.wantEntriesAfterPowerLoss()
-	must(t, errors.Join(b.log.Forget(), b.store.Remove(segmentName)))
+	must(t, errors.Join(b.log.Forget(), b.segment.Truncate(0)))
 }
 
 func FuzzDecodeOutline(f *testing.F) {

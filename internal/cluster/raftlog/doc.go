@@ -15,8 +15,9 @@
 // proof for the last entries.
 //
 // A bulk write (bulk.go) stores outlines that refer to the segments, and only reserves the place of its data. StoreFS
-// fills that place before a segment loses the bytes (fill.go). Volumes, trimming and the space on the disk are
-// therefore as if the data had been written. If a segment has damaged the bytes, other nodes complete them (repair.go).
+// fills that place before a segment loses the bytes (fill.go), and keeps a link to a segment that is removed (link.go).
+// Volumes and trimming are therefore as if the data had been written. If a segment has damaged the bytes, other nodes
+// complete them (repair.go).
 //
 // A full disk returns ErrNoRoom at every step, and leaves the log usable. Settle completes the step that
 // cannot be undone.

@@ -24,9 +24,11 @@ type position struct {
 	pos      int64
 }
 
-func (p position) before(other position) bool {
-	return cmp.Or(cmp.Compare(p.sequence, other.sequence), cmp.Compare(p.pos, other.pos)) < 0
+func (p position) compare(other position) int {
+	return cmp.Or(cmp.Compare(p.sequence, other.sequence), cmp.Compare(p.pos, other.pos))
 }
+
+func (p position) before(other position) bool { return p.compare(other) < 0 }
 
 // The content of that file is:
 //

@@ -112,7 +112,7 @@ func (l *Log) MakePrivate() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	for _, name := range append(names, l.dir) {
+	for _, name := range append(slices.DeleteFunc(names, isLink), l.dir) {
 		err = errors.Join(err, vfs.MakePrivate(l.fsys, name))
 	}
 	return err
@@ -123,7 +123,8 @@ func (l *Log) uses(name string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.supply.owns(name) || slices.Contains(l.trash.unwanted, name) ||
-		slices.ContainsFunc(l.files, func(f *file) bool { return f.Name() == name })
+		slices.ContainsFunc(l.files, func(f *file) bool { return f.Name() == name }) ||
+		slices.ContainsFunc(l.links, func(k *link) bool { return k.name == name })
 }
 
 // removeOthers removes the files that the log does not use.
@@ -261,6 +262,7 @@ func (l *Log) takeTrimmed() *file {
 // far as they take at most spareBytes; the others are left to Tidy.
 func (l *Log) Trim(upTo uint64, spareBytes int64) error {
 	l.reusable = min(upTo, l.storedApplied())
+	l.unpinTrimmed()
 	if err := l.removeRetired(); err != nil {
 		return err
 	}

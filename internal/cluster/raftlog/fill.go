@@ -1,7 +1,6 @@
 package raftlog
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -16,9 +15,9 @@ import (
 )
 
 // Filling writes the data of an outlined entry into its reserved place, so that it no longer needs the segments. One
-// rule decides when: an entry pins the bytes that it refers to for as long as its file is part of the log, and it is
-// filled before any of them changes. The rule does not ask whether the entry is committed, applied, replaced or
-// trimmed, so the log can serve every entry that it could serve without outlines.
+// rule decides when: an entry pins the bytes that it refers to until it is trimmed, and it is filled before any of them
+// changes. The rule does not ask whether the entry is committed, applied or replaced. Removing a whole segment changes
+// no byte, because the log keeps a link to it; see link.go.
 //
 // The goroutine that wants to change the segment does the filling, with descriptors of its own. The goroutine that
 // changes the log never waits for it. It deletes a trimmed file that is being filled, instead of using it again.
@@ -51,15 +50,46 @@ func (l *Log) eachOutline(do func(index uint64, o *outline)) {
 
 // restorePins pins all that the loaded entries refer to.
 func (l *Log) restorePins() {
+	hasName := map[*link]bool{}
 	l.eachOutline(func(_ uint64, o *outline) {
 		for _, e := range o.extents {
-			l.pins.Restore(o, pins.Range{Name: l.segmentName(e.path), From: e.from, To: e.to})
+			name, k := l.segmentName(e.path), l.linkOf(o, e.path)
+			if k != nil {
+				if len(k.holders) == 0 {
+					hasName[k] = l.mayBeSameFile(name, k)
+				}
+				k.holders = append(k.holders, o)
+			}
+			if k == nil || hasName[k] {
+				l.pins.Restore(o, pins.Range{Name: name, From: e.from, To: e.to})
+			}
 		}
 	})
 }
 
-// releasePins removes the pins that are no longer needed.
-func (l *Log) releasePins() { l.pins.Release((*outline).isDone) }
+// releasePins removes the pins and the links that are no longer needed.
+func (l *Log) releasePins() {
+	l.pins.Release((*outline).isDone)
+	l.releaseLinks()
+}
+
+// unpinTrimmed releases the segments of the trimmed entries. Those stay readable only while their segments do not change.
+func (l *Log) unpinTrimmed() {
+	isAny := false
+	for _, f := range l.files {
+		last := min(l.reusable, f.lastID().Index)
+		for index := max(l.unpinned, f.prev.Index) + 1; index <= last; index++ {
+			if o := f.slot(index).outline; o != nil {
+				o.need.Store(needsNothing)
+				isAny = true
+			}
+		}
+	}
+	l.unpinned = max(l.unpinned, l.reusable)
+	if isAny {
+		l.releasePins()
+	}
+}
 
 // Fill fills the entries after an index. Only the goroutine that changes the log may call it.
 func (l *Log) Fill(after uint64) error {
@@ -72,16 +102,20 @@ func (l *Log) Fill(after uint64) error {
 	return l.rescue(due)
 }
 
-// rescue fills some entries. A write in flight still has its data in memory, and is left to write it.
-func (l *Log) rescue(due []*outline) error {
-	defer l.releasePins()
-	due = slices.DeleteFunc(due, func(o *outline) bool {
+// needingSegments returns the entries of a list that need their segments, oldest first. A write in flight still has its
+// data in memory, and is left to write it.
+func needingSegments(list []*outline) []*outline {
+	list = slices.DeleteFunc(slices.Clone(list), func(o *outline) bool {
 		return o.need.CompareAndSwap(needsStoring, needsNothing) || o.isDone()
 	})
-	slices.SortFunc(due, func(a, b *outline) int {
-		return cmp.Or(cmp.Compare(a.file.sequence, b.file.sequence), cmp.Compare(a.pos, b.pos))
-	})
-	for due = slices.Compact(due); len(due) > 0; {
+	slices.SortFunc(list, func(a, b *outline) int { return a.position().compare(b.position()) })
+	return slices.Compact(list)
+}
+
+// rescue fills some entries.
+func (l *Log) rescue(due []*outline) error {
+	defer l.releasePins()
+	for due = needingSegments(due); len(due) > 0; {
 		n := 1
 		for n < len(due) && due[n].file == due[0].file {
 			n++

@@ -72,6 +72,7 @@ func (l *Log) scanFiles(o Origin, flag int) (newest *file, tail int64, err error
 	}
 	l.adopt(files[n:])
 	l.restorePins()
+	l.settleLinks(newest)
 	if err == nil && l.base.Index > l.progress.Applied {
 		err = fmt.Errorf("%w: the entries before %s are missing", ErrDamaged, files[n].Name())
 	}
@@ -119,13 +120,16 @@ func (l *Log) removeOthersSoon() error {
 	return err
 }
 
-// openFiles opens the files of a log, in the order of their use.
+// openFiles opens the files of a log, in the order of their use, and finds their links.
 func (l *Log) openFiles(o Origin, flag int) (files []*file, err error) {
 	names, err := l.names()
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	for _, name := range names {
+		if isLink(name) {
+			continue
+		}
 		f, openErr := l.openFile(name, o, flag)
 		if err = errors.Join(err, openErr); f != nil {
 			files = append(files, f)
@@ -138,6 +142,7 @@ func (l *Log) openFiles(o Origin, flag int) (files []*file, err error) {
 		return nil, err
 	}
 	slices.SortFunc(files, func(a, b *file) int { return cmp.Compare(a.sequence, b.sequence) })
+	l.findLinks(names, files)
 	return files, nil
 }
 

@@ -56,6 +56,7 @@ type Log struct {
 	progress Progress  // as stored
 	marked   bool      // no entry follows the last mark or header
 	reusable uint64    // entries up to this one may be overwritten
+	unpinned uint64    // entries up to this one have released their segments
 	fresh    uint64    // files with a lower sequence are retired: they are deleted instead of being used again
 	small    bool      // see KeepSmall
 	inline   write     // of Append and Mark
@@ -70,6 +71,7 @@ type Log struct {
 	base, last ID // the log has the entries after base, up to last
 	cache      []cached
 	cacheBytes int
+	links      []*link
 	supply     supply
 	trash      trash
 }
@@ -111,7 +113,7 @@ func (s slot) end() int64 { return s.pos + int64(s.size) }
 func New(fsys vfs.FS, dir string, fileBytes int64, wait Wait) *Log {
 	l := &Log{fsys: vfs.Guard(fsys), dir: dir, fileBytes: roundUp(fileBytes),
 		supply: supply{due: make(bell, 1), tried: make(bell, 1), wait: wait}, trash: trash{due: make(bell, 1)}}
-	l.pins = pins.New(fsys, l.rescue)
+	l.pins = pins.New(fsys, l.rescue, l.keep)
 	return l
 }
 
@@ -204,6 +206,7 @@ func (l *Log) Close() (err error) {
 	l.files, l.base, l.last = nil, ID{}, ID{}
 	l.mu.Unlock()
 	l.progress, l.reusable, l.fresh = Progress{}, 0, 0
+	l.unpinned = 0
 	l.unstored = nil
 	err = errors.Join(l.writer.close(), l.end.close())
 	for _, f := range files {

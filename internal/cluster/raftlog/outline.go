@@ -21,7 +21,7 @@ import (
 //	reference: position in the data 4 | length 4 | position in the segment 8 | length of the path 2 | path
 //
 // References are in the order of the data, and do not overlap. A path has slashes, and is relative to the node's
-// directory.
+// directory. A segment that was removed has another name; see link.go.
 //
 // Nothing records whether an entry is filled. Its data is whichever of the two forms has the right checksum, so a
 // crash needs no order between the writes of a filling.
@@ -54,7 +54,7 @@ type outline struct {
 const (
 	needsStoring  uint32 = iota // its write is in flight
 	needsSegments               // they have the only copy of some bytes
-	needsNothing                // it is filled, has no references, or was never added to the log
+	needsNothing                // it is filled or trimmed, has no references, or was never added to the log
 )
 
 // isDone reports whether the entry needs no segment any more.
@@ -152,6 +152,12 @@ func (l *Log) segmentName(path string) string {
 	return filepath.Join(filepath.Dir(l.dir), filepath.FromSlash(path))
 }
 
+// pathOf is the inverse of segmentName. It reports whether the file is below the node's directory.
+func (l *Log) pathOf(name string) (path string, isLocal bool) {
+	path, err := filepath.Rel(filepath.Dir(l.dir), name)
+	return filepath.ToSlash(path), err == nil && filepath.IsLocal(path)
+}
+
 // segmentsOf returns the names of the files to which an entry refers. o may be nil.
 func (l *Log) segmentsOf(o *outline) (names []string) {
 	if o == nil {
@@ -229,7 +235,7 @@ func (l *Log) assemble(o *outline, data []byte) (_ []reference, damage error) {
 	for _, r := range d.references {
 		d.rest = d.rest[copy(data[done:r.at], d.rest):]
 		done = r.at + r.length
-		err := l.readSegment(r, data[r.at:done])
+		err := l.readReference(o, r, data[r.at:done])
 		if showsNoDamage(err) {
 			return nil, err
 		}
@@ -245,9 +251,18 @@ func (l *Log) assemble(o *outline, data []byte) (_ []reference, damage error) {
 // showsNoDamage reports whether a read has failed for a reason that says nothing about the bytes.
 func showsNoDamage(err error) bool { return vfs.IsShortage(err) || errors.Is(err, fs.ErrClosed) }
 
-// readSegment is readWhole for the bytes of a reference.
-func (l *Log) readSegment(r reference, b []byte) error {
-	f, err := l.pins.Open(l.segmentName(r.path))
+// readReference is readWhole for the bytes of a reference of an entry.
+func (l *Log) readReference(o *outline, r reference, b []byte) error {
+	name := l.locate(o, r.path)
+	err := l.readSegment(name, b, r.pos)
+	if now := l.locate(o, r.path); now != name { // The segment was removed meanwhile.
+		return l.readSegment(now, b, r.pos)
+	}
+	return err
+}
+
+func (l *Log) readSegment(name string, b []byte, pos int64) error {
+	f, err := l.pins.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = errWrongData
 	}
@@ -256,5 +271,5 @@ func (l *Log) readSegment(r reference, b []byte) error {
 		return err
 	}
 	defer f.Close() // It was only read.
-	return readWhole(f, b, r.pos)
+	return readWhole(f, b, pos)
 }

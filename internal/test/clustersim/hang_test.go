@@ -38,7 +38,10 @@ func (p *process) beforeOperation(op faultfs.Op) error {
 	in := stepsAt(op)
 	p.w.counts.countStep(op, in)
 	p.checkTrap(in)
-	if isOfNode(op.Name) && in&filling == 0 { // A filling holds locks of the store, so its task cannot be suspended.
+	if in&linking != 0 && op.Kind == faultfs.Link {
+		return p.linkRefusal
+	}
+	if isOfNode(op.Name) && in&(filling|linking) == 0 { // These hold locks of the store, so their task cannot be suspended.
 		if before := p.w.beforeLogFlush; before != nil && p.node != nil && isLogFlush(op) {
 			before(p, op)
 		}

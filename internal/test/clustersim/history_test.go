@@ -37,8 +37,8 @@ type counts struct {
 	Survivors, Rollbacks, Bursts                                  int
 
 	// Of writing once; see steps.
-	Outlines, CompletedOutlines, PortionsAhead, LeaderPortions int
-	OutlineReads, Fillings, ErasedFrames, InterruptedSteps     int
+	Outlines, CompletedOutlines, PortionsAhead, LeaderPortions    int
+	OutlineReads, Fillings, Links, ErasedFrames, InterruptedSteps int
 }
 
 func (c *counts) count(e node.Event) {
@@ -83,7 +83,7 @@ func TestHistories(t *testing.T) {
 	const fixed = 20
 	runner.Test(t, fixed, 0)
 	c := tested.counts
-	least := min(c.Outlines, c.CompletedOutlines, c.PortionsAhead, c.LeaderPortions, c.OutlineReads, c.Fillings, c.ErasedFrames, c.InterruptedSteps)
+	least := min(c.Outlines, c.CompletedOutlines, c.PortionsAhead, c.LeaderPortions, c.OutlineReads, c.Fillings, c.Links, c.ErasedFrames, c.InterruptedSteps)
 	if c.Histories >= fixed && least == 0 && rig.PortionBytes(1) > 0 { // The flag can turn tiny portions off.
 		t.Errorf("the histories have left out a step of writing once: %+v", c)
 	}

@@ -3,10 +3,10 @@ package clustersim
 import (
 	"fmt"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
-	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
@@ -20,32 +20,16 @@ type interruption struct {
 
 // interruptions has all steps in which the Raft log and a segment depend on each other.
 var interruptions = map[string]interruption{
-	"writing ahead":       {writingAhead | outlining, false, appendOne},
-	"the leader's sync":   {syncingOwn | outlining, true, appendOne},
-	"completing":          {completing, false, appendLate},
-	"filling at recovery": {filling, false, recoverVictim},
-	"filling at retention": {filling, false, func(c *pair) func(func(*process)) {
-		c.writeSlowly(4, short, "", 700)
-		return c.armed(func() { c.deleteRecords(c.ends[short] - 1) })
-	}},
-	"filling at compaction": {filling, false, func(c *pair) func(func(*process)) {
-		c.writeSlowly(3, latest, "key", 100)
-		return c.armed(func() {
-			victim := c.victim.process
-			_ = victim.use(victim.node.Role(), time.Minute, func(s *oncelog.Store) error { // The crash fails it.
-				_, err := s.Compact(ctx, latest, oncelog.CompactOptions{Active: true})
-				return err
-			})
-		})
-	}},
-	"filling at a deleted topic": {filling, false, func(c *pair) func(func(*process)) {
-		c.create("topic", oncelog.TopicConfig{Partitions: 1})
-		c.writeSlowly(3, oncelog.TopicPartition{Topic: "topic"}, "", 5000)
-		return c.armed(func() {
-			c.w.do("delete", func(s *oncelog.Store) error { return s.DeleteTopic(ctx, "topic") }, oncelog.ErrUnknownPartition)
-			delete(c.topics, "topic")
-		})
-	}},
+	"writing ahead":              {writingAhead | outlining, false, appendOne},
+	"the leader's sync":          {syncingOwn | outlining, true, appendOne},
+	"completing":                 {completing, false, appendLate},
+	"filling at recovery":        {filling, false, recoverVictim},
+	"linking at retention":       {linking, false, removing("retention", nil)},
+	"linking at compaction":      {linking, false, removing("compaction", nil)},
+	"linking at a deleted topic": {linking, false, removing("a deleted topic", nil)},
+	"filling at retention":       {filling, false, removing("retention", syscall.EXDEV)},
+	"filling at compaction":      {filling, false, removing("compaction", syscall.EXDEV)},
+	"filling at a deleted topic": {filling, false, removing("a deleted topic", syscall.EXDEV)},
 	"erasing a replaced entry": {erasingAhead, false, func(c *pair) func(func(*process)) {
 		c.w.startAll()
 		c.w.awaitSync()
@@ -60,6 +44,14 @@ func (c *pair) armed(act func()) func(func(*process)) {
 	return func(arm func(*process)) {
 		arm(c.victim.process)
 		act()
+	}
+}
+
+// removing prepares one of segmentRemovals. refusal is the answer of the victim's disk to a link, or nil.
+func removing(name string, refusal error) func(*pair) func(func(*process)) {
+	return func(c *pair) func(func(*process)) {
+		c.victim.process.linkRefusal = refusal
+		return c.armed(segmentRemovals[name](c))
 	}
 }
 
@@ -91,6 +83,8 @@ func TestOnce_CrashAtEachOperation(t *testing.T) {
 			stride := sample.Size(1, 3) // It is odd, so that kills and power losses alternate.
 			if in.steps&(filling|erasingAhead) != 0 {
 				stride = sample.Size(1, 9)
+			} else if in.steps == linking {
+				stride = 1
 			}
 			for i := 0; ; i += stride {
 				first, losesPower := &trap{in.steps, i / 2}, i%2 == 1

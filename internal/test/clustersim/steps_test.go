@@ -19,6 +19,7 @@ const (
 	writingAhead                   // a follower stores a portion
 	syncingOwn                     // a leader stores a portion
 	filling
+	linking // the Raft log keeps a segment that is removed
 	erasingAhead
 	assembling // the Raft log reads an entry from the segments
 )
@@ -29,6 +30,7 @@ var stepFunctions = map[string]steps{
 	"log.(*Log).writeAhead":       writingAhead,
 	"log.(*Log).syncPublished":    syncingOwn,
 	"raftlog.(*Log).fillFile":     filling,
+	"raftlog.(*Log).keep":         linking,
 	"log.(*Log).eraseAhead":       erasingAhead,
 	"raftlog.(*Log).assemble":     assembling,
 }
@@ -60,7 +62,7 @@ func stepsOf(caller uintptr) steps {
 	return found
 }
 
-// stepsAt returns the steps to which an operation on a segment or on a file of the Raft log belongs.
+// stepsAt returns the steps to which an operation on a segment, on a file of the Raft log or on its directory belongs.
 func stepsAt(op faultfs.Op) steps {
 	if strings.HasSuffix(op.Name, ".log") || strings.HasSuffix(op.Name, ".raft") {
 		return currentSteps()
@@ -76,6 +78,8 @@ func (c *counts) countStep(op faultfs.Op, in steps) {
 		if writes {
 			c.Fillings++
 		}
+	case in&linking != 0 && op.Kind == faultfs.Link:
+		c.Links++
 	case in&assembling != 0 && op.Kind == faultfs.Open:
 		c.OutlineReads++
 	case in&erasingAhead != 0 && writes:
@@ -138,7 +142,7 @@ func (p *process) checkTrap(in steps) {
 
 // crashInStep is the fault of a history. The next start often crashes while it fills.
 func (h *history) crashInStep(p *process) {
-	in := pick(h.world, []steps{outlining, writingAhead | syncingOwn, filling, erasingAhead | completing})
+	in := pick(h.world, []steps{outlining, writingAhead | syncingOwn, filling | linking, erasingAhead | completing})
 	for again := true; again && p != nil; again = h.stormy && h.chance(0.5) {
 		h.counts.Crashes++
 		p.losesPower = h.chance(0.6)

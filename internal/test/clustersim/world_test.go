@@ -94,6 +94,7 @@ type process struct {
 	syncTime     time.Duration // of each sync of the Raft log and the node file
 	hangsAtCopy  bool          // see holdCopy
 	hangs        hang
+	linkRefusal  error    // with which its disk refuses the links of the Raft log; may be nil
 	losesPower   bool     // when it dies
 	missed       []func() // while it was paused
 	entered      bool     // a task is inside the store
