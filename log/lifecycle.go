@@ -93,7 +93,7 @@ func (l *Log) fail(op string, cause error) error {
 	if !l.o.isInStore() {
 		advice = "close the log and open it again"
 	}
-	if errors.Is(cause, wal.ErrFailed) { // the journal failed, and with it all logs that use it
+	if errors.Is(cause, wal.ErrFailed) || errors.Is(cause, vfs.ErrPathTaken) { // Other logs have failed too.
 		advice = "close the store and open it again"
 	}
 	err := fmt.Errorf("%w; %s: %s %s: %w", ErrLatched, advice, op, l.o.name(), cause)

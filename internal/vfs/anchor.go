@@ -11,6 +11,7 @@ import (
 type Anchor struct {
 	Wrapper
 	tenure atomic.Pointer[Tenure]
+	route  route // set by Hold
 }
 
 // NewAnchor returns an Anchor that checks nothing before Hold.
@@ -21,6 +22,7 @@ func NewAnchor(fsys FS) *Anchor { return &Anchor{Wrapper: Wrapper{fsys}} }
 func (a *Anchor) Hold(lockPath string) error {
 	t, err := BeginTenure(a.FS, lockPath)
 	if t != nil && t.isOnMachine {
+		a.route = routeTo(a.FS, lockPath)
 		a.tenure.Store(t)
 	}
 	return err

@@ -97,6 +97,10 @@ func (k *keeper) run() (closeErr error) {
 		case errors.Is(err, replica.ErrUnknownEntry), errors.Is(err, oncelog.ErrNewerFormat), errors.Is(err, oncelog.ErrInvalidOptions):
 			k.stop(err)
 		default:
+			if taken := k.dir.CheckPath(); taken != nil { // The Raft log is hidden too, and must acknowledge nothing more.
+				k.stop(fmt.Errorf("%w; put the node's directory at that path, and start it again", taken))
+				return closeErr
+			}
 			k.event(EventStoreFailed, "node %d opens its store again after an error: %v", k.o.Node, err)
 			k.crowded = errors.Is(err, oncelog.ErrNoSpace)
 			k.pause(fmt.Sprintf("its store: %v", err))

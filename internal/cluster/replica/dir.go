@@ -43,6 +43,7 @@ type Dir struct {
 	options oncelog.Options
 	fs      vfs.FS
 	lock    *datadir.Lock
+	anchor  *vfs.Anchor
 	clock   *clock.Clock // of every store that Open returns; nil: each store has its own
 }
 
@@ -66,6 +67,7 @@ func OpenDir(dir string, o oncelog.Options) (*Dir, error) {
 	if err := anchor.Hold(filepath.Join(d.path, datadir.LockFile)); err != nil {
 		return nil, fmt.Errorf("open %s: %w", dir, errors.Join(err, d.lock.Undo()))
 	}
+	d.anchor = anchor
 	d.fs = anchor
 	d.options.FS = anchor
 	return d, nil
@@ -95,6 +97,9 @@ func checkOptions(o *oncelog.Options) error {
 
 // Path returns the path of the directory, as Store.Dir does.
 func (d *Dir) Path() string { return d.path }
+
+// CheckPath returns an error if another volume has taken the path. No store can be opened then.
+func (d *Dir) CheckPath() error { return d.anchor.CheckPath() }
 
 // FS returns its file system.
 func (d *Dir) FS() vfs.FS { return d.fs }

@@ -46,6 +46,7 @@ type Catalog struct {
 	boot        *bootFile
 	epochs      *leaderEpochs
 	shutdown    *shutdown
+	path        pathWatch
 
 	usedIDs   producerstate.UsedIDs // the producer ids in the logs
 	producers producerstate.Limit   // counts their entries

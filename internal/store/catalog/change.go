@@ -211,6 +211,8 @@ func (c *Catalog) changeable() error {
 		return log.ErrClosed
 	case c.o.ReadOnly:
 		return log.ErrReadOnly
+	case c.path.err() != nil:
+		return fmt.Errorf("%w; close the store and open it again: %w", log.ErrLatched, c.path.err())
 	}
 	return c.resolveDoubt()
 }

@@ -47,8 +47,11 @@ func (c *Catalog) JournalStats() (stats wal.Stats) {
 	return stats
 }
 
-// JournalErr returns the error with which the journal has failed, or nil.
+// JournalErr returns the error with which the journal or the whole store has failed, or nil.
 func (c *Catalog) JournalErr() error {
+	if err := c.path.err(); err != nil {
+		return err
+	}
 	if j := c.journal(); j != nil && errors.Is(j.Err(), wal.ErrFailed) {
 		return j.Err()
 	}

@@ -142,6 +142,7 @@ func (s *startup) prepareWriting() (err error) {
 	if err := s.anchor.Hold(filepath.Join(c.dir, datadir.LockFile)); err != nil {
 		return errors.Join(err, c.lock.Undo())
 	}
+	c.path.declare(c, s.anchor)
 	if c.o.Manual {
 		c.workers = log.ManualWorkers()
 	} else {

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clustercmd"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/basics/text"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // level says how bad a finding is. Its text is a class of the page.
@@ -57,7 +59,11 @@ func (c *counters) findings() (l findingList) {
 		full += ", and needs " + ui.SizeText(m.MissingBytes) + " more"
 	}
 	l.add(m.Full, finding{levelDown, full, freeSpace + resume, "topics"})
-	if m.JournalErr != nil {
+	if errors.Is(m.JournalErr, vfs.ErrPathTaken) {
+		l.add(true, finding{levelDown, "Records are refused: the data directory is hidden or replaced",
+			text.Plain(m.JournalErr) + ". The records so far are in the earlier directory. " +
+				"Stop the broker, put the right directory at this path, and start it again.", ""})
+	} else if m.JournalErr != nil {
 		l.add(true, finding{levelDown, "Records are refused: the journal cannot be written",
 			text.Plain(m.JournalErr) + ". Check the disk, then restart the broker.", ""})
 	}

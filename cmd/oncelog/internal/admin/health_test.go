@@ -1,10 +1,16 @@
 package admin
 
 import (
+	"context"
+	"errors"
+	"log/slog"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
@@ -39,6 +45,25 @@ func TestHealth_HangingDisk(t *testing.T) {
 	must(t, <-appended)
 	<-b.admin.serving.Load().runningCheck().done
 	b.want("/health", http.StatusOK, "ok\n")
+}
+
+func TestHealth_HiddenDirectory(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "data")
+	running, err := broker.Start(dir, broker.Options{})
+	must(t, err)
+	defer running.Close(context.Background()) // It fails without its directory.
+	b := &bed{T: t, admin: &Admin{}, broker: running}
+	b.admin.Serves(running, "0.0.0.0:9092", false)
+	b.handler = b.admin.routes(Options{Logger: slog.New(slog.DiscardHandler)})
+	b.want("/health", http.StatusOK, "ok\n")
+
+	must(t, errors.Join(os.Rename(dir, dir+".old"), os.Mkdir(dir, 0o755)))
+	for end := time.Now().Add(time.Minute); running.Store().Metrics().JournalErr == nil && time.Now().Before(end); {
+		time.Sleep(10 * time.Millisecond)
+	}
+	b.want("/health", http.StatusServiceUnavailable, "the data directory is hidden or replaced", dir)
+	b.want("/metrics", http.StatusOK, "oncelog_appends_refused 1")
 }
 
 // TestJudgeMajority_States describes each node by a letter, beginning with the node that is asked: s is in
