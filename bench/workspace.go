@@ -165,10 +165,12 @@ func (w *Workspace) Close(keep bool) error {
 	if err != nil {
 		return err
 	}
-	if err := os.Remove(w.dir); err != nil && !errors.Is(err, unix.ENOTEMPTY) {
-		return err
+	err = os.Remove(w.dir)
+	isProvided := errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.EBUSY) // by an image, or as a mount point
+	if isProvided || errors.Is(err, unix.ENOTEMPTY) {
+		return nil
 	}
-	return nil
+	return err
 }
 
 // release unlocks the workspace. Closing the mark is not enough, because a child process that is

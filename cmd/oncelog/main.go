@@ -15,5 +15,5 @@ func main() {
 
 // run executes one command line and returns the exit code.
 func run(args []string, stdout, stderr io.Writer) int {
-	return ui.Execute(newRootCommand(), args, stdout, stderr)
+	return ui.Execute(newRootCommand(), withImageCommand(args), stdout, stderr)
 }

@@ -42,6 +42,8 @@ var (
 	typed = regexp.MustCompile(`(?m)(?:^\s*(?:\$ )?|\| |&& |\$\(|<\(|sudo |-- |exec (?:[A-Z]+ )?)(?:[A-Z_]+=\S+ )*(?:bin/|/|go run ./cmd/)?oncelog ([a-z-][^\n]*)`)
 	// imageRun matches the flags that the container image passes to the command serve.
 	imageRun = regexp.MustCompile(`docker run .* oncelog (--[^\n]*)`)
+	// imageCommand matches a command that the container image runs instead.
+	imageCommand = regexp.MustCompile(`docker run .*? oncelog ([a-z][^\n]*)`)
 
 	// commandEnd matches the prose or the shell syntax after a command.
 	commandEnd  = regexp.MustCompile(`\b[,;.:]( |$)|\)|\s(\d?[<>]|[|&#(])`)
@@ -116,7 +118,8 @@ func suggestionsIn(t *testing.T, path string) (all []suggestion) {
 		for _, block := range codeBlock.FindAllStringSubmatch(continued.ReplaceAllString(text, ""), -1) {
 			for line := range strings.Lines(block[0]) {
 				if block[1] == "sh" || block[1] == "bash" || strings.HasPrefix(strings.TrimSpace(line), "$ ") {
-					all = append(all, findSuggestions(typed, path, imageRun.ReplaceAllString(line, "oncelog serve --data /data $1"))...)
+					line = imageRun.ReplaceAllString(line, "oncelog serve --data /data $1")
+					all = append(all, findSuggestions(typed, path, imageCommand.ReplaceAllString(line, "oncelog $1"))...)
 				}
 			}
 		}
@@ -258,6 +261,7 @@ func TestSuggestions_MistakesInPagesAreFound(t *testing.T) {
 		"```sh\nkubectl exec oncelog-0 -- /oncelog cluster status --gone\n```",
 		"```sh\ndocker exec CONTAINER /oncelog debug bundel\n```",
 		"```sh\ndocker run -v oncelog:/data oncelog --advertize localhost\n```",
+		"```sh\ndocker run --rm -v oncelog:/data oncelog repair /data --aply\n```",
 	} {
 		noError(t, os.WriteFile(page, []byte(text), 0o600))
 		found := suggestionsIn(t, page)

@@ -4,6 +4,8 @@
 # Environment variables set Kafka's properties: -e KAFKA_NUM_PARTITIONS=3
 # So does a file at /mnt/shared/config/server.properties, as with Kafka's image. Both override the
 # defaults in the last line.
+#
+# A first argument that is no flag names another command: docker run --rm -v oncelog:/data oncelog verify /data
 
 FROM golang:1.26 AS build
 WORKDIR /src
@@ -17,9 +19,14 @@ COPY --from=build /oncelog /oncelog
 # The authorities are for HTTPS to S3 and to identity providers.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build --chown=65532:65532 /empty /data
-# Configurations for Kafka's images have their log.dirs in these.
-COPY --from=build --chown=65532:65532 /empty /var/lib/kafka/data
 COPY --from=build --chown=65532:65532 /empty /tmp
+COPY --from=build --chown=65532:65532 /empty /oncelog-bench
+# Kafka's images have their log.dirs in these. A new volume at or above one of them gets it with its owner.
+COPY --from=build --chown=65532:65532 /empty /var/lib/kafka/data
+COPY --from=build --chown=65532:65532 /empty /tmp/kafka-logs
+COPY --from=build --chown=65532:65532 /empty /tmp/kraft-combined-logs
+COPY --from=build --chown=65532:65532 /empty /bitnami/kafka/data
+COPY --from=build --chown=65532:65532 /empty /kafka/data
 USER 65532:65532
 VOLUME /data
 EXPOSE 9092 9644

@@ -77,3 +77,15 @@ func TestDeploy_NewestPatchOfGo(t *testing.T) {
 		}
 	}
 }
+
+// TestDeploy_AdvisedDirectories: a new volume gets the content and the owner of the image's directory at its path. So
+// the broker can use a directory that a warning advises only if the image has it.
+func TestDeploy_AdvisedDirectories(t *testing.T) {
+	content, err := os.ReadFile("../../deploy/Dockerfile")
+	mustSucceed(t, err)
+	for _, dir := range kafkaVolumes {
+		if !strings.Contains(string(content), "--chown=65532:65532 /empty "+dir+"\n") {
+			t.Errorf("the image lacks %s", dir)
+		}
+	}
+}
