@@ -48,7 +48,7 @@ func (l *logging) ended(err error, stderr io.Writer) error {
 	if err == nil || !l.json {
 		return err
 	}
-	l.logger(stderr).Error("ended by an error", "error", err)
+	l.logger(stderr).Error("ended by an error", "error", ui.WithAccessAdvice(err))
 	return &ui.ExitError{Code: ui.ExitCode(err)}
 }
 

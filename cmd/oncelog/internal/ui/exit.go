@@ -80,6 +80,7 @@ func Execute(root *cobra.Command, args []string, stdout, stderr io.Writer) int {
 	if errors.Is(err, datadir.ErrMember) && cmd.Flag("server") != nil {
 		err = fmt.Errorf("%w\nTo use the running cluster, give --server HOST:PORT instead of the directory", err)
 	}
+	err = WithAccessAdvice(err)
 	if plain := text.Plain(err); plain != "" {
 		fmt.Fprintf(stderr, "oncelog: %s\n", plain)
 	}
