@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"sync/atomic"
 	"time"
 
@@ -82,9 +83,33 @@ func (k *keys) startReload() bool {
 // keysError reports that there are no credentials.
 type keysError struct{ cause error }
 
-func (e *keysError) Unwrap() error { return bucket.ErrDenied }
+func (e *keysError) Unwrap() error {
+	if e.isTemporary() {
+		return nil
+	}
+	return bucket.ErrDenied
+}
+
+// statusError is the error of a server that has answered.
+type statusError interface {
+	error
+	HTTPStatusCode() int
+}
+
+// isTemporary reports whether the source of the credentials has answered that it is overloaded or out of order.
+func (e *keysError) isTemporary() bool {
+	answer, ok := errors.AsType[statusError](e.cause)
+	if !ok {
+		return false
+	}
+	status := answer.HTTPStatusCode()
+	return status >= http.StatusInternalServerError || status == http.StatusTooManyRequests
+}
 
 func (e *keysError) Error() string {
+	if e.isTemporary() {
+		return "the source of the credentials is unavailable: " + shorten(e.cause.Error())
+	}
 	if _, ok := errors.AsType[*processcreds.ProviderError](e.cause); ok { // Its text may quote the secret key.
 		return bucket.ErrDenied.Error() + ": the credential_process of the AWS profile has failed, or its output is invalid"
 	}

@@ -142,3 +142,11 @@ func TestKeys_RenewedBeforeExpiry(t *testing.T) {
 		t.Errorf("credentials were issued %d times, want 2", n)
 	}
 }
+
+func TestKeys_SourceUnavailable(t *testing.T) {
+	withoutKeys(t)
+	t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, "busy", http.StatusServiceUnavailable)
+	})))
+	wantError(t, probe(t, open(t, serve(t, &s3test.Model{}), "")), nil, "the source of the credentials is unavailable")
+}
