@@ -18,7 +18,8 @@ import (
 )
 
 // Options configures a Store. The zero value is ready to use: a field that is left at zero takes
-// its default.
+// its default. Here and in all other options, a duration that obviously lacks its unit, such as
+// OnceWindow: 300, gets a warning.
 type Options struct {
 	// Durability applies to topics that do not set their own. The default is DurabilityFsync.
 	Durability Durability
@@ -155,7 +156,8 @@ type Options struct {
 	// FS is the file system. The default is that of the operating system.
 	FS FS
 	// Logger receives the store's log messages. By default the store logs nothing, except that pools and
-	// pipelines report failed jobs, long waits and skipped records to slog.Default.
+	// pipelines report failed jobs, long waits and skipped records to slog.Default. So do the warnings
+	// about durations without a unit.
 	Logger *slog.Logger
 	// Events is called for each event, unless it is nil. It must not wait for the store or change
 	// it, for example by changing topics or by calling Reopen or Close.

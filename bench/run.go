@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"path/filepath"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/basics/units"
 )
 
 // Run runs one workload in a workspace.
@@ -14,6 +16,7 @@ import (
 // engine and the file system.
 func Run(ctx context.Context, w *Workspace, c Config) (*Report, error) {
 	r := &Report{Started: time.Now(), method: methodVersion}
+	new(units.Checker).Check(nil, c)
 	c, err := c.Normalize()
 	if err != nil {
 		return r, err

@@ -93,6 +93,7 @@ func NewForwarder(n *Node, o ForwarderOptions) (*Forwarder, error) {
 		return nil, fmt.Errorf("%w: Timeout is %v and BodyBytesMax is %d, want 0 or more",
 			oncelog.ErrInvalidOptions, o.Timeout, o.BodyBytesMax)
 	}
+	n.member().CheckUnits(o)
 	o.Timeout, o.BodyBytesMax = cmp.Or(o.Timeout, 15*time.Second), cmp.Or(o.BodyBytesMax, 1<<20)
 	if _, err := parseTarget(n.member().URL(), o.TLS != nil); err != nil {
 		return nil, fmt.Errorf("%w: this node %w", oncelog.ErrInvalidOptions, err)

@@ -71,6 +71,9 @@ func Load(o Options) (*Log, error) {
 	if err := o.Config.validate(); err != nil {
 		return nil, fmt.Errorf("load %s: %w: %w", o.name(), ErrInvalidOptions, err)
 	}
+	if !o.isInStore() {
+		o.checkUnits(o.Config)
+	}
 	l, err := load(o)
 	if err != nil {
 		return nil, fmt.Errorf("load %s: %w", o.name(), err)

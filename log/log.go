@@ -134,6 +134,7 @@ func (l *Log) SetConfig(c Config) {
 		l.reportMaintenance("configuration", fmt.Errorf("%w: %w", ErrInvalidOptions, err))
 		return
 	}
+	l.o.checkUnits(c)
 	l.setConfig(c)
 }
 

@@ -45,6 +45,7 @@ func open(dir string, o Options) (*Log, error) {
 	if err := o.validateForOpen(dir); err != nil {
 		return nil, err
 	}
+	o.checkUnits(o.Config)
 	o, err := o.withDir(dir)
 	if err != nil {
 		return nil, err

@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/clock"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/basics/units"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/partition/quorum"
@@ -31,7 +32,8 @@ type Options struct {
 	// Replicated is set if the caller moves the high watermark with AdvanceHighWatermark. After a restart, the high
 	// watermark is the one that was recorded last.
 	Replicated bool
-	// Logger receives a line for each event. The default discards them.
+	// Logger receives a line for each event. The default discards them. The warning about a duration that obviously
+	// lacks its unit then goes to slog.Default.
 	Logger *slog.Logger
 	// Events is called for each event, unless it is nil. It runs without a lock held, and possibly some time
 	// after the event.
@@ -170,7 +172,7 @@ func (o Options) withDefaults() Options {
 		o.Now = time.Now
 	}
 	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
+		o.Logger = discard
 	}
 	o.Config = o.Config.withDefaults()
 	o.role, _ = o.Backing.(quorum.Role)
@@ -335,6 +337,18 @@ func (c Config) validateStrictly() error {
 		return errors.New("Config.RetentionAge and Config.RetentionBytes take effect only if Config.Delete is set too")
 	}
 	return c.validate()
+}
+
+// discard is the default of Options.Logger.
+var discard = slog.New(slog.DiscardHandler)
+
+// checkUnits warns of the durations in c that lack their unit.
+func (o *Options) checkUnits(c Config) {
+	logger := o.Logger
+	if logger == discard {
+		logger = nil
+	}
+	new(units.Checker).Check(logger, c)
 }
 
 func errNegative(field string, value any) error {

@@ -3,6 +3,7 @@ package log
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/oncelog/oncelog/batch"
@@ -94,6 +95,9 @@ func whyRefused(d batch.Draft, rules batch.Rules) error {
 	built, err := d.Build(nil)
 	if err == nil {
 		_, err = rules.Validate(built)
+	}
+	if errors.Is(err, batch.ErrTooLarge) {
+		return withRemedy(built, err)
 	}
 	return cmp.Or(err, batch.ErrInvalidRecord)
 }

@@ -130,7 +130,7 @@ func unwrapAll(f File) File {
 // unknownCache is a page cache that cannot be reached. Its value is the state of all its blocks.
 type unknownCache blockState
 
-var errNoCache = errors.New("vfs: the page cache of the file cannot be reached")
+var errNoCache = errors.New("the page cache of the file cannot be reached")
 
 // unknownCacheIn returns the cache of the unknown files of a directory. Stale pages are known only on Linux, and
 // not on a file system that gives every written page a new block.

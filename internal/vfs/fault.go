@@ -9,7 +9,7 @@ import (
 
 // ErrFault: the memory of a mapping could not be read or written, because its file became
 // shorter, its device failed, or, for a write, the device is full.
-var ErrFault = errors.New("vfs: fault on a mapped file")
+var ErrFault = errors.New("oncelog: fault on a mapped file")
 
 // ExpectFault and CatchFault must surround every access to the memory of a mapping. An
 // access that fails would otherwise end the process with a signal. Between the two it

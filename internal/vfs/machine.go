@@ -8,7 +8,7 @@ import (
 )
 
 // ErrNotRegular: the name refers to a pipe, a device or the like instead of a file.
-var ErrNotRegular = errors.New("vfs: not a regular file")
+var ErrNotRegular = errors.New("not a regular file")
 
 // checkRegular returns an error unless an open file is a regular one. A directory can be opened
 // for reading, and would fail only at the first read.

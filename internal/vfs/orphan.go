@@ -3,10 +3,10 @@ package vfs
 import "errors"
 
 // ErrInUse reports that a file has another descriptor or a mapping.
-var ErrInUse = errors.New("vfs: the file is in use")
+var ErrInUse = errors.New("the file is in use")
 
 // errNamed reports that a file has a name, such as a hard link in a backup.
-var errNamed = errors.New("vfs: the file has a name")
+var errNamed = errors.New("the file has a name")
 
 // CheckOrphan returns nil if a file has no name, and no descriptor or mapping other than f in any process. Nothing
 // else can then see a change of the file. Any error means that this is not known. It is ErrInUse if a later call may

@@ -51,7 +51,7 @@ func (machine) Place(dir string) (Place, error) {
 	}
 	id, err := hex.DecodeString(strings.ReplaceAll(strings.TrimSpace(string(text)), "-", ""))
 	if err != nil || len(id) != len(p.Boot) {
-		return Place{}, fmt.Errorf("vfs: %s holds no identifier: %q", bootIDPath, text)
+		return Place{}, fmt.Errorf("%s holds no identifier: %q", bootIDPath, text)
 	}
 	copy(p.Boot[:], id)
 	return p, nil

@@ -17,7 +17,7 @@ import (
 //
 // The rule holds for files of every type. cached.go finds the page cache behind a wrapper.
 
-var errPagesStay = errors.New("vfs: pages stay in the cache")
+var errPagesStay = errors.New("pages stay in the cache")
 
 type blockState uint8
 

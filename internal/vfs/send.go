@@ -3,7 +3,7 @@ package vfs
 import "errors"
 
 // ErrWouldBlock: a socket takes no more now.
-var ErrWouldBlock = errors.New("vfs: the socket is full")
+var ErrWouldBlock = errors.New("the socket is full")
 
 // SendFile passes up to n bytes at pos of a file to a socket, without a copy, and returns how many:
 // 0 at the end of the file. The socket refers to the page cache until the bytes have arrived, so its

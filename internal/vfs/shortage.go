@@ -11,7 +11,7 @@ import (
 // discarded its data.
 
 // ErrNoSpace is the form in which programs get a full disk. Its text is that of earlier releases.
-var ErrNoSpace = errors.New("segment: no space left on device")
+var ErrNoSpace = errors.New("oncelog: no space left on device")
 
 // IsFull reports whether an error means that the disk is full or the user's quota is used. It accepts the error of a
 // system call and ErrNoSpace, but no failed sync.

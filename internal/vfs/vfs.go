@@ -100,7 +100,7 @@ func (r *Retry) readWhole(name string, limit int64) ([]byte, bool) {
 }
 
 // ErrTooLarge: the file is larger than the limit.
-var ErrTooLarge = errors.New("vfs: file larger than expected")
+var ErrTooLarge = errors.New("file larger than expected")
 
 // Replace replaces the content of a file atomically: after a crash at any time the file
 // has the complete old or new content. When it returns without error, the new content is

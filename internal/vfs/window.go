@@ -21,7 +21,7 @@ type Window interface {
 }
 
 // ErrCold: the bytes are not in the page cache, or not in the file. ReadAt reads them.
-var ErrCold = errors.New("vfs: not in memory")
+var ErrCold = errors.New("not in memory")
 
 // WindowAlign divides the position of every window. No machine has larger pages.
 const WindowAlign = 64 << 10

@@ -46,7 +46,7 @@ func (e *ForeignWriterError) Error() string {
 }
 
 // ErrManifest reports that the manifest of a data directory is damaged; see *ManifestError.
-var ErrManifest = errors.New("catalog: damaged manifest")
+var ErrManifest = errors.New("oncelog: damaged manifest")
 
 // ManifestError reports what is wrong with the manifest of a data directory. It unwraps to
 // ErrManifest.

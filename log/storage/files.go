@@ -9,7 +9,7 @@ import (
 
 // ErrLocked reports that a lock is held by another opener, in this process or another. The
 // error that wraps it names the holder.
-var ErrLocked = errors.New("vfs: locked")
+var ErrLocked = errors.New("oncelog: locked")
 
 // FS is a tree of files. Names are slash-separated paths as package os takes them. All
 // methods are safe for concurrent use. Errors are those of package os: fs.PathError, with

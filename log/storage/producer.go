@@ -9,7 +9,7 @@ import (
 
 // ErrFenced reports that a producer, or the marker of its transaction, is older than what
 // the partition has seen; see *EpochError.
-var ErrFenced = errors.New("producerstate: producer epoch is fenced")
+var ErrFenced = errors.New("oncelog: producer epoch is fenced")
 
 // SequenceError reports that a batch does not continue the sequence of its producer. Err
 // is oncelog.ErrOutOfOrder or oncelog.ErrDuplicate.

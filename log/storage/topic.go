@@ -75,12 +75,12 @@ type EpochEntry struct {
 
 // ErrInternalTopic reports a change of one of Kafka's own topics, which only transactions
 // and groups write.
-var ErrInternalTopic = errors.New("catalog: internal topic")
+var ErrInternalTopic = errors.New("oncelog: internal topic")
 
 // ErrStateUnavailable reports that the partition of __consumer_offsets or
 // __transaction_state that knows a group or transactional id is absent, unreadable or
 // damaged, so that nothing is known of the id; see *StateError.
-var ErrStateUnavailable = errors.New("topic: what is known of the id is not available")
+var ErrStateUnavailable = errors.New("oncelog: what is known of the id is not available")
 
 // StateError reports which partition of __consumer_offsets or __transaction_state is not
 // available, and why. It unwraps to ErrStateUnavailable and to the cause.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/units"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -56,6 +57,7 @@ func Open(ctx context.Context, store *oncelog.Store, db *sql.DB, o Options) (*Pr
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
+	new(units.Checker).Check(nil, o)
 	t, err := openTable(ctx, db, o)
 	if err != nil {
 		return nil, fmt.Errorf("sqltx: open %q: %w", o.TransactionalID, err)

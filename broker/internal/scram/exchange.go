@@ -11,8 +11,8 @@ import (
 
 // Errors of an exchange.
 var (
-	ErrMalformed = errors.New("scram: the message of the client is malformed")
-	ErrDenied    = errors.New("scram: wrong user or password")
+	ErrMalformed = errors.New("the message of the client is malformed")
+	ErrDenied    = errors.New("wrong user or password")
 )
 
 // Exchange is one authentication. The zero value is not usable: call Begin.

@@ -41,8 +41,8 @@ const growBlocks = 256
 
 // Errors of a Queue, besides those of the file system.
 var (
-	ErrFull    = errors.New("spool: no room is left for slow transfers")
-	ErrDamaged = errors.New("spool: the disk has returned other bytes than were written")
+	ErrFull    = errors.New("no room is left for slow transfers")
+	ErrDamaged = errors.New("the disk has returned other bytes than were written")
 )
 
 // Spool is safe for concurrent use.

@@ -41,7 +41,7 @@ import (
 )
 
 // ErrBlocked is what an attempt returns, unwrapped, if it must be repeated after a wake-up.
-var ErrBlocked = errors.New("wait: blocked")
+var ErrBlocked = errors.New("blocked")
 
 // signalsMax is the number of signals that one wait can listen to.
 const signalsMax = 2

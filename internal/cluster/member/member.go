@@ -3,6 +3,7 @@
 package member
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -16,6 +17,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/units"
 	"github.com/oncelog/oncelog/internal/basics/version"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/cluster/node"
@@ -130,11 +132,10 @@ func Open(dir string, o Options, g Guest) (*Member, error) {
 		}
 		return nil, err
 	}
-	logger := o.Store.Logger
-	if logger == nil {
-		logger = slog.New(slog.DiscardHandler)
-	}
-	n, err := node.Open(dir, node.Options{
+	m := &Member{transport: t, security: o.security(), url: o.URL, logger: o.Store.Logger}
+	m.CheckUnits(o.Store)
+	logger := m.Logger()
+	m.node, err = node.Open(dir, node.Options{
 		Node: o.Node, Peers: maps.Clone(o.Peers), Transport: t, Store: o.Store, Version: version.String(), Info: g.Info, Answer: g.Answer,
 		Events:             func(e node.Event) { logger.Log(context.Background(), e.Level(), e.String()) },
 		CopyBytesPerSecond: o.CopyBytesPerSecond, FreeBytesMin: o.FreeBytesMin, BufferBytes: o.BufferBytes, URL: strings.TrimRight(o.URL, "/"),
@@ -142,7 +143,7 @@ func Open(dir string, o Options, g Guest) (*Member, error) {
 	if err != nil {
 		return nil, errors.Join(err, t.Close())
 	}
-	return &Member{n, t, o.security(), o.URL, logger}, nil
+	return m, nil
 }
 
 // listen returns the transport. It sets o.Listener if that is nil.
@@ -172,7 +173,10 @@ func (m *Member) Node() *node.Node { return m.node }
 func (m *Member) URL() string { return m.url }
 
 // Logger returns the logger of the store, or one that discards its input.
-func (m *Member) Logger() *slog.Logger { return m.logger }
+func (m *Member) Logger() *slog.Logger { return cmp.Or(m.logger, slog.New(slog.DiscardHandler)) }
+
+// CheckUnits warns of the durations in some options that lack their unit.
+func (m *Member) CheckUnits(options any) { new(units.Checker).Check(m.logger, options) }
 
 // Add adds a node, if this one may dial its address.
 func (m *Member) Add(ctx context.Context, id int32, address string) error {

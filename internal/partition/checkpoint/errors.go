@@ -6,7 +6,7 @@ import (
 )
 
 // ErrFormat is wrapped by every *FormatError.
-var ErrFormat = errors.New("checkpoint: malformed file")
+var ErrFormat = errors.New("malformed file")
 
 // FormatError reports an invalid line of a file. It does not contain the file name, which
 // the caller adds.

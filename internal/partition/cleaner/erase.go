@@ -11,7 +11,7 @@ import (
 
 // ErrBusy reports that EraseBelow has done nothing, because the log is being cleaned or its first
 // segment cannot be replaced yet.
-var ErrBusy = errors.New("cleaner: the log cannot be rewritten now")
+var ErrBusy = errors.New("the log cannot be rewritten now")
 
 // partBytesMin is the size of the first part into which EraseBelow splits a segment.
 const partBytesMin = 256 << 10

@@ -22,7 +22,7 @@ import (
 // The smallest step is one segment, because a swap replaces whole files. A segment that takes too long stays.
 
 // ErrNoTime reports that work was given up, because it cannot end before the deadline of Cleaner.Hurry.
-var ErrNoTime = errors.New("cleaner: too little time is left")
+var ErrNoTime = errors.New("too little time is left")
 
 const (
 	// sampleTime is how long a run must have worked before its rate counts.

@@ -12,7 +12,7 @@ import (
 )
 
 // ErrNotCompacted reports that a topic may not be compacted. The text that wraps it says why.
-var ErrNotCompacted = errors.New("cleaner: the topic is not compacted")
+var ErrNotCompacted = errors.New("the topic is not compacted")
 
 // Log is what the cleaner needs of a log. Package log implements it. Values are comparable, and
 // equal for the same open log. A method returns segment.ErrGone if segments were removed meanwhile.

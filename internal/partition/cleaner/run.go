@@ -127,7 +127,7 @@ func (r *run) begin() (s State, err error) {
 }
 
 // errKeepsMore makes a run begin again.
-var errKeepsMore = errors.New("cleaner: the configuration of the topic has changed")
+var errKeepsMore = errors.New("the configuration of the topic has changed")
 
 // checkPolicy returns errKeepsMore if the topic keeps records longer than when the run began, and
 // takes its policy. A run can last for hours, and what it removes is gone.

@@ -300,11 +300,11 @@ func TestD13BeginsATransaction(t *testing.T) {
 
 func TestErrorTexts(t *testing.T) {
 	for want, err := range map[string]error{
-		"producerstate: sequence out of order: producer 7 epoch 2: want 4, got 9": &SequenceError{
+		"oncelog: sequence out of order: producer 7 epoch 2: want 4, got 9": &SequenceError{
 			Producer: batch.Producer{ID: 7, Epoch: 2}, Want: 4, Got: 9, Err: ErrOutOfOrderSequence},
-		"producerstate: producer epoch is fenced: producer 7 epoch 2, partition has 3": &EpochError{
+		"oncelog: producer epoch is fenced: producer 7 epoch 2, partition has 3": &EpochError{
 			Producer: batch.Producer{ID: 7, Epoch: 2}, Current: 3},
-		"producerstate: damaged snapshot: at byte 10: producer id -4": &SnapshotError{Pos: 10, Reason: "producer id -4"},
+		"damaged snapshot: at byte 10: producer id -4": &SnapshotError{Pos: 10, Reason: "producer id -4"},
 	} {
 		if err.Error() != want {
 			t.Errorf("%q, want %q", err, want)

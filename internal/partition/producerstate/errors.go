@@ -12,16 +12,16 @@ import (
 var (
 	// ErrOutOfOrderSequence: an earlier batch is missing, or the producer must begin at
 	// 0.
-	ErrOutOfOrderSequence = errors.New("producerstate: sequence out of order")
+	ErrOutOfOrderSequence = errors.New("oncelog: sequence out of order")
 
 	// ErrDuplicateSequence: the batch was stored before, but its offsets are no longer
 	// remembered. The table has seen batches of this epoch with all of its sequences.
 	// It is not stored again. The error wraps ErrOutOfOrderSequence.
-	ErrDuplicateSequence = fmt.Errorf("producerstate: already stored, further back than is remembered: %w", ErrOutOfOrderSequence)
+	ErrDuplicateSequence = fmt.Errorf("already stored, further back than is remembered: %w", ErrOutOfOrderSequence)
 
 	// ErrForgotten: the batch may be the retry of one from before the table's snapshot. The
 	// caller must give more of the log to Backfill, and check again.
-	ErrForgotten = errors.New("producerstate: the batches before the snapshot are needed")
+	ErrForgotten = errors.New("the batches before the snapshot are needed")
 
 	// ErrInvalidProducerEpoch: the producer, or the marker of its
 	// transaction, is older than what the partition has seen.
@@ -29,17 +29,17 @@ var (
 
 	// ErrInvalidTxnState: a transactional batch without a valid guard, or a
 	// non-transactional one in an ongoing transaction.
-	ErrInvalidTxnState = errors.New("producerstate: batch does not fit the state of the transaction")
+	ErrInvalidTxnState = errors.New("oncelog: batch does not fit the state of the transaction")
 
 	// ErrCoordinatorFenced: the marker is from a coordinator that was replaced.
-	ErrCoordinatorFenced = errors.New("producerstate: transaction coordinator is fenced")
+	ErrCoordinatorFenced = errors.New("oncelog: transaction coordinator is fenced")
 
 	// ErrTooManyProducers: the partition does not know the producer, and the Limit is full, or too many
 	// producers were refused to know whether an earlier batch of this one will come again.
-	ErrTooManyProducers = errors.New("producerstate: the store has too many producers")
+	ErrTooManyProducers = errors.New("oncelog: the store has too many producers")
 
 	// ErrSnapshot: the producer snapshot is damaged.
-	ErrSnapshot = errors.New("producerstate: damaged snapshot")
+	ErrSnapshot = errors.New("damaged snapshot")
 )
 
 // SequenceError reports the expected sequence. It wraps ErrOutOfOrderSequence or

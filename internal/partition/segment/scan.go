@@ -29,7 +29,7 @@ func (e *TornError) Unwrap() error { return e.Err }
 
 // ErrZeros: the bytes read from the position on are zeros, as in the allocated but
 // unwritten end of a file.
-var ErrZeros = errors.New("segment: zeros")
+var ErrZeros = errors.New("zeros")
 
 // Scanner iterates over the batches of a file in order. It is not safe for concurrent
 // use.

@@ -15,7 +15,7 @@ import (
 
 // ErrGone: the segment was deleted or its log was closed. Readers load the list of
 // segments again.
-var ErrGone = errors.New("segment: gone")
+var ErrGone = errors.New("the segment is gone")
 
 // Environment has the settings that all segments of a partition share.
 type Environment struct {

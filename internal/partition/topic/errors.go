@@ -13,4 +13,4 @@ var ErrStateUnavailable = storage.ErrStateUnavailable
 type StateError = storage.StateError
 
 // ErrUnknownPartition: there is no such topic, or the topic has no such partition here.
-var ErrUnknownPartition = errors.New("catalog: unknown topic or partition")
+var ErrUnknownPartition = errors.New("oncelog: unknown topic or partition")

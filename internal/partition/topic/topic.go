@@ -25,10 +25,10 @@ const (
 const NameBytesMax = 249
 
 // ErrInvalidName: Kafka does not accept the topic name.
-var ErrInvalidName = errors.New("topic: invalid name")
+var ErrInvalidName = errors.New("oncelog: invalid name")
 
 // ErrNotPartition: the name is not that of a partition's directory.
-var ErrNotPartition = errors.New("topic: not the directory of a partition")
+var ErrNotPartition = errors.New("not the directory of a partition")
 
 // Partition is one partition of a topic. It is comparable.
 type Partition = storage.TopicPartition

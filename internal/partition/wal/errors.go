@@ -16,11 +16,11 @@ var (
 	ErrBusy    = journal.ErrBusy    // a running store overwrote the journal each time it was read
 
 	// ErrJournalMissing reports that appends went through the commit journal, and it is gone.
-	ErrJournalMissing = errors.New("wal: the commit journal is missing: put oncelog.journal back, with the directory it belongs to")
+	ErrJournalMissing = errors.New("oncelog: the commit journal is missing: put oncelog.journal back, with the directory it belongs to")
 	// ErrMappedMissing reports that the mapped file is needed for recovery, and is gone.
-	ErrMappedMissing = errors.New("wal: the mapped tail is missing: put oncelog.tail back, with the directory it belongs to")
+	ErrMappedMissing = errors.New("oncelog: the mapped tail is missing: put oncelog.tail back, with the directory it belongs to")
 	// ErrNewerFormat reports that a newer version wrote one of the files.
-	ErrNewerFormat = errors.New("wal: written by a newer version of oncelog")
+	ErrNewerFormat = errors.New("oncelog: written by a newer version of oncelog")
 )
 
 type (

@@ -46,7 +46,7 @@ const PartialSuffix = ".partial"
 
 // ErrSnapshotTarget: a snapshot cannot be written to the requested directory. The text has the
 // reason, and what to do.
-var ErrSnapshotTarget = errors.New("catalog: no place for a snapshot")
+var ErrSnapshotTarget = errors.New("oncelog: no place for a snapshot")
 
 // WriteCopy makes a new directory as Snapshot does, for a store that is elsewhere. write fills the
 // locked directory partial.

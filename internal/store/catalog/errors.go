@@ -21,7 +21,7 @@ var (
 	// directory.
 	ErrUnknownPartition = topic.ErrUnknownPartition
 	// ErrTopicExists: there is a topic of that name.
-	ErrTopicExists = errors.New("catalog: topic exists")
+	ErrTopicExists = errors.New("oncelog: topic exists")
 	// ErrInvalidConfig: the configuration of a topic is invalid.
 	ErrInvalidConfig = datadir.ErrInvalidConfig
 	// ErrInternalTopic: the topic is one of Kafka's state topics, which cannot be changed in
@@ -39,7 +39,7 @@ var (
 	ErrTailMissing = wal.ErrMappedMissing
 	// ErrPartitionDir: the directory is that of one partition, not a data directory. The text
 	// names its parent.
-	ErrPartitionDir = errors.New("catalog: the directory holds the files of one partition")
+	ErrPartitionDir = errors.New("oncelog: the directory holds the files of one partition")
 	// ErrNewerFormat: the directory was written by a newer version.
 	ErrNewerFormat = wal.ErrNewerFormat
 )

@@ -135,7 +135,7 @@ func (s *journalSpace) owners(keys []wal.Key) (serving []*partition, lost []topi
 }
 
 // errFreeing is returned by tryFree while another goroutine frees the journal or changes the rescue file.
-var errFreeing = errors.New("catalog: the journal is being freed")
+var errFreeing = errors.New("the journal is being freed")
 
 // tryFree frees the closed half of the journal, unless another goroutine is doing that. It reports an error that
 // persists once in each tickIdle.

@@ -45,13 +45,13 @@ type target struct {
 // Errors of a copy.
 var (
 	// ErrBehind: the source has applied fewer entries than the target.
-	ErrBehind = errors.New("catalog: the source of the copy is behind")
+	ErrBehind = errors.New("the source of the copy is behind")
 	// ErrSourceFailed: the source, or the connection to it, has ended a copy.
 	ErrSourceFailed = errors.New("the source has failed")
 	// ErrNoSpaceForCopy: the disk of the target is full.
 	ErrNoSpaceForCopy = errors.New("the disk has no space for the copy")
 	// ErrOtherCluster: a directory or a source belongs to another cluster.
-	ErrOtherCluster = errors.New("catalog: another cluster")
+	ErrOtherCluster = errors.New("another cluster")
 )
 
 func (m *Member) newTarget(ctx context.Context, peer Peer) (t *target, err error) {

@@ -16,7 +16,7 @@ import (
 )
 
 // ErrDamaged: a member lacks something that it can only get as a copy from another node.
-var ErrDamaged = errors.New("catalog: the member needs a copy from another node")
+var ErrDamaged = errors.New("the member needs a copy from another node")
 
 // errBehind is the error of a partition that lacks entries.
 var errBehind = fmt.Errorf("%w: %w", log.ErrCorrupt, ErrDamaged)

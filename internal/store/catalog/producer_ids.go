@@ -46,7 +46,7 @@ func (c *Catalog) reserveIDsLocked(ctx context.Context, n int) (first int64, err
 		ids.First = first
 	}
 	if first > math.MaxInt64-int64(n) {
-		return 0, fmt.Errorf("catalog: producer ids end at %d, there are not %d above %d", int64(math.MaxInt64), n, first)
+		return 0, fmt.Errorf("producer ids end at %d, there are not %d above %d", int64(math.MaxInt64), n, first)
 	}
 	ids.End = first + int64(n)
 	if err := c.enact(ctx, &datadir.Change{IDs: ids}); err != nil {

@@ -15,10 +15,10 @@ import (
 // Errors about a data directory.
 var (
 	// ErrInvalidConfig: the configuration of a topic is invalid.
-	ErrInvalidConfig = errors.New("catalog: invalid topic configuration")
+	ErrInvalidConfig = errors.New("oncelog: invalid topic configuration")
 	// ErrPartitionMissing: the directory of a partition that was created here is gone, or
 	// belongs to another topic.
-	ErrPartitionMissing = errors.New("catalog: partition directory missing")
+	ErrPartitionMissing = errors.New("oncelog: partition directory missing")
 )
 
 // Advice returns what a user can do about an error of the file system. It returns "" if there

@@ -29,7 +29,7 @@ const (
 )
 
 // ErrMember: the directory is that of a member of a cluster, and is used as a plain store.
-var ErrMember = errors.New("catalog: the directory belongs to a member of a cluster")
+var ErrMember = errors.New("oncelog: the directory belongs to a member of a cluster")
 
 // Membership is what the manifest of a member has.
 type Membership struct {

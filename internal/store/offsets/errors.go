@@ -12,30 +12,30 @@ import (
 var (
 	// ErrUnstable: an ongoing transaction has a pending offset for the partition. Try again
 	// when it has ended.
-	ErrUnstable = errors.New("groups: an offset of the partition is pending in a transaction")
+	ErrUnstable = errors.New("oncelog: an offset of the partition is pending in a transaction")
 
 	// ErrUnknownGroup: there are no records of the group.
-	ErrUnknownGroup = errors.New("groups: unknown group")
+	ErrUnknownGroup = errors.New("oncelog: unknown group")
 
 	// ErrShareState: the group is a share group, whose progress is in __share_group_state.
 	// That has to be deleted first.
-	ErrShareState = errors.New("groups: the state of a share group lies in __share_group_state too; delete the group where that topic is")
+	ErrShareState = errors.New("oncelog: the state of a share group lies in __share_group_state too; delete the group where that topic is")
 
 	// ErrInvalidGroup: the name is too long for a record, empty in a transaction, or that of a share group.
-	ErrInvalidGroup = errors.New("groups: invalid group")
+	ErrInvalidGroup = errors.New("oncelog: invalid group")
 
 	// ErrInvalidCommit: an offset that cannot be committed; see *CommitError.
-	ErrInvalidCommit = errors.New("groups: invalid offset")
+	ErrInvalidCommit = errors.New("oncelog: invalid offset")
 
 	// ErrMetadataTooLong: the text beside an offset is longer than
 	// Options.MetadataBytesMax; see *CommitError.
-	ErrMetadataTooLong = errors.New("groups: metadata too long")
+	ErrMetadataTooLong = errors.New("oncelog: metadata too long")
 
 	// ErrTopicRemains: groups still have offsets of a topic that was deleted.
-	ErrTopicRemains = errors.New("groups: the offsets of a deleted topic of this name cannot be deleted now, and would apply to the new topic")
+	ErrTopicRemains = errors.New("oncelog: the offsets of a deleted topic of this name cannot be deleted now, and would apply to the new topic")
 
 	// ErrDamaged: a part of the log of committed offsets cannot be read; see *DamageError.
-	ErrDamaged = errors.New("groups: damaged log of committed offsets")
+	ErrDamaged = errors.New("oncelog: damaged log of committed offsets")
 )
 
 // CommitError reports an offset that cannot be committed. None of the offsets of the call was

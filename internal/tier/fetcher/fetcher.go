@@ -52,11 +52,11 @@ const (
 // Errors of a Reader, in addition to object.ErrDamaged.
 var (
 	// ErrUnavailable wraps the error of a bucket that has failed or has not answered in time.
-	ErrUnavailable = errors.New("tier: the bucket is unavailable")
+	ErrUnavailable = errors.New("oncelog: the bucket is unavailable")
 	// ErrNoBucket reports that Options.Bucket is nil.
-	ErrNoBucket = errors.New("tier: the store was opened without its bucket")
+	ErrNoBucket = errors.New("oncelog: the store was opened without its bucket")
 	// ErrClosed reports that the Reader is closed.
-	ErrClosed = errors.New("tier: the reader is closed")
+	ErrClosed = errors.New("the reader is closed")
 )
 
 // Cold is the error of a call that needs a download first.
@@ -65,7 +65,7 @@ type Cold struct {
 	Changed <-chan struct{}
 }
 
-func (*Cold) Error() string { return "tier: the download has not finished" }
+func (*Cold) Error() string { return "the download has not finished" }
 
 // Stats are the counters of a Reader.
 type Stats struct {

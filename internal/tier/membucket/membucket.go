@@ -84,7 +84,7 @@ type Fault struct {
 var Forever = (<-chan struct{})(make(chan struct{}))
 
 // ErrInjected is an error for Fault.Err.
-var ErrInjected = errors.New("membucket: injected fault")
+var ErrInjected = errors.New("injected fault")
 
 // New returns an empty bucket without faults.
 func New() *Bucket {

@@ -8,11 +8,11 @@ import (
 )
 
 // ErrNewerFormat is returned if a later version of this program wrote the mapped file.
-var ErrNewerFormat = errors.New("buffer: mapped file of a newer version")
+var ErrNewerFormat = errors.New("mapped file of a newer version")
 
 // ErrTaken is returned by Close if slots have bytes that are in no segment. The mapped file
 // was not removed.
-var ErrTaken = errors.New("buffer: slots of the mapped file are still in use")
+var ErrTaken = errors.New("slots of the mapped file are still in use")
 
 // FormatError reports that the file is damaged as a whole, or is not a mapped file of this
 // program.
@@ -23,7 +23,7 @@ type FormatError struct {
 }
 
 func (e *FormatError) Error() string {
-	return fmt.Sprintf("buffer: %s is damaged at byte %d: %s", e.File, e.Pos, e.Reason)
+	return fmt.Sprintf("%s is damaged at byte %d: %s", e.File, e.Pos, e.Reason)
 }
 
 // SlotError reports a slot that does not hold what a process of this boot published in it.

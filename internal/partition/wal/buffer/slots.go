@@ -56,7 +56,7 @@ func (o SlotsOptions) header() (fileHeader, error) {
 		h.count = int(min((o.Bytes-blockBytes)/h.slotBytes, fileBytesMax))
 	}
 	if reason := h.wrong(); reason != "" {
-		return h, fmt.Errorf("buffer: a mapped file of %d bytes: %s", o.Bytes, reason)
+		return h, fmt.Errorf("a mapped file of %d bytes: %s", o.Bytes, reason)
 	}
 	return h, nil
 }

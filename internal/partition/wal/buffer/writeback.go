@@ -16,7 +16,7 @@ const earlyStartBytesMin = PieceBytes * 3 / 2
 
 // ErrNotWritten is returned if WriteOnce lacks space or a descriptor. The bytes are still in memory, and
 // the file has not failed.
-var ErrNotWritten = errors.New("buffer: the bytes cannot be written now")
+var ErrNotWritten = errors.New("the bytes cannot be written now")
 
 // WriteBack writes to the file what is below position below and not there yet. Then it releases
 // the chunks that are closed and written completely. On return the bytes are in the file, but may

@@ -48,7 +48,7 @@ func (j *Journal) BeginErasure() {
 
 // ErrNotFreed is returned by EraseSome while recovery would still read a run from before
 // BeginErasure. Free the halves first.
-var ErrNotFreed = errors.New("journal: the runs to erase are not freed yet")
+var ErrNotFreed = errors.New("the runs to erase are not freed yet")
 
 // EraseSome overwrites a piece of what BeginErasure has selected with zeros, and reports whether
 // nothing was left. It only writes where no valid run is, so a crash meanwhile changes nothing for

@@ -8,21 +8,21 @@ import (
 // Errors of this package; test with errors.Is.
 var (
 	// ErrDamaged is wrapped by every *DamageError.
-	ErrDamaged = errors.New("journal: damaged")
+	ErrDamaged = errors.New("oncelog: the journal is damaged")
 	// ErrNewerFormat is returned if a later version of the program wrote the file.
-	ErrNewerFormat = errors.New("journal: written by a newer version")
+	ErrNewerFormat = errors.New("the journal was written by a newer version")
 	// ErrFailed is returned after a write or a sync of the journal failed. Nothing becomes
 	// durable until the store is opened again.
-	ErrFailed = errors.New("journal: failed")
+	ErrFailed = errors.New("the journal has failed")
 	// ErrFull is returned while the journal is full and cannot be emptied: see Stuck.
-	ErrFull = errors.New("journal: full")
+	ErrFull = errors.New("the journal is full")
 	// ErrClosed is returned after Close.
-	ErrClosed = errors.New("journal: closed")
+	ErrClosed = errors.New("the journal is closed")
 	// ErrSize is returned if Options.Bytes is out of range.
-	ErrSize = errors.New("journal: size")
+	ErrSize = errors.New("invalid journal size")
 	// ErrBusy is returned by Read if a running store overwrote the journal during each
 	// attempt.
-	ErrBusy = errors.New("journal: overwritten while read")
+	ErrBusy = errors.New("the journal was overwritten while read")
 )
 
 // DamageError reports wrong or missing bytes in a part of a journal or rescue file that was

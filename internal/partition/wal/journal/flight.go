@@ -59,7 +59,7 @@ type flights struct {
 
 // errRepeat is the error of a flight whose write has changed nothing that counts, and that the flusher
 // can deal with if it writes the run itself.
-var errRepeat = errors.New("journal: the run must be written again")
+var errRepeat = errors.New("the run must be written again")
 
 // lockIdle locks flushMu, and waits until no run is in flight.
 func (j *Journal) lockIdle() {

@@ -35,7 +35,7 @@ type DroppedRun struct {
 }
 
 // errMoved is returned if the file was written while it was read.
-var errMoved = errors.New("journal: written while read")
+var errMoved = errors.New("the journal was written while read")
 
 // readsMax is how often a journal that is being overwritten is read.
 const readsMax = 16

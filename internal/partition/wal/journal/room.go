@@ -10,7 +10,7 @@ import (
 // errNoRoom is returned if the device had no room for a write into the journal. The file has
 // all its blocks, but a file system that copies on write (btrfs, reflinked files of XFS) needs
 // a free block to overwrite one.
-var errNoRoom = errors.New("journal: no room on the device to overwrite it")
+var errNoRoom = errors.New("no room on the device to overwrite the journal")
 
 // noRoom wraps the error of a write in errNoRoom if the device was full. It must not be used
 // for a sync: what a failed sync covered may be lost.
