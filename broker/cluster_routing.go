@@ -61,7 +61,7 @@ func (q *request) checkLeadership(req kmsg.Request) (answer reply, done bool) {
 }
 
 // refuse answers a request that this node cannot serve. It makes one exception, for which it returns false:
-// the handler of a request for metadata may report what the node knows, without naming a leader.
+// the handler of a request for metadata may report what the node knows, without naming a leader or a topic id.
 func (r *routing) refuse(req kmsg.Request) (answer reply, done bool) {
 	c := r.call
 	// Clients repeat a request that any node should answer on an open connection. They choose another node
