@@ -26,16 +26,28 @@ const kindEntry = "entry"
 const repairPause = 3 * time.Second
 
 // lacksEntry is what the node waits for meanwhile.
-const lacksEntry = "another node to send batches that are damaged in its newest records. Start all nodes. If that lasts, stop them, " +
-	"run 'oncelog cluster detach' on a copy of each directory, and start a new cluster from the one with the most records"
+const lacksEntry = "another node to send batches that are damaged in its newest records. Start all nodes"
+
+// entryLastResort follows lacksEntry once the repair has failed for lastResortDelay.
+const entryLastResort = ". If that lasts, stop them, run 'oncelog cluster detach' and 'oncelog repair' on a copy of each directory, " +
+	"and start a new cluster from the one with the most records"
 
 // errRepairing reports that Raft needs an entry that is being repaired.
 var errRepairing = errors.New("an entry of the Raft log is being repaired")
 
 // entryRepair is what the keeper and the loop share with the task that repairs. Node.mu guards it.
 type entryRepair struct {
-	wanted  *raftlog.EntryError // nil: there is nothing to do
-	givenUp raftlog.ID
+	wanted       *raftlog.EntryError // nil: there is nothing to do
+	givenUp      raftlog.ID
+	failingSince time.Time // zero unless the last attempt has failed
+}
+
+// hasRepairFailedForLong reports whether the operator should learn of entryLastResort.
+func (l *loop) hasRepairFailedForLong() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	since := l.entryRepair.failingSince
+	return !since.IsZero() && l.now.Sub(since) >= lastResortDelay
 }
 
 // awaitsRepair reports whether a damaged entry must be waited for, and then has it repaired.
@@ -95,6 +107,11 @@ func (n *Node) repairWanted() error {
 	}
 	if isGivenUp {
 		n.entryRepair.givenUp = damage.ID
+	}
+	if isRepaired || isGivenUp {
+		n.entryRepair.failingSince = time.Time{}
+	} else if n.entryRepair.failingSince.IsZero() {
+		n.entryRepair.failingSince = n.tasks.now()
 	}
 	n.mu.Unlock()
 	if isRepaired || isGivenUp {

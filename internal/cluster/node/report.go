@@ -194,6 +194,9 @@ func (l *loop) newStatus(own *protocol.Greeting, h holding) *Status {
 	s.Tolerates, s.Elections = max(s.Tolerates, -1), l.report.elections
 	s.Full = s.Leader >= 0 && (s.Full || roomy < members.Majority())
 	if what := l.awaited(s, own, h); what != "" && !l.leaving {
+		if what == lacksEntry && l.hasRepairFailedForLong() {
+			what += entryLastResort
+		}
 		s.Waiting = fmt.Sprintf("node %d waits for %s", l.o.Node, what)
 	}
 	return s

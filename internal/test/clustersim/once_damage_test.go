@@ -117,6 +117,13 @@ func TestOnce_DamagedEntryIsRepaired(t *testing.T) {
 				if !c.victim.saw(node.EventDamage, "no node that can complete") || !strings.Contains(c.victim.process.node.Status().Waiting, "Start all nodes") {
 					w.fail("the node does not say what it waits for")
 				}
+				advises := func() bool {
+					return strings.Contains(c.victim.process.node.Status().Waiting, "a copy of each directory")
+				}
+				if advises() {
+					w.fail("the node advises a detach at once")
+				}
+				w.await(time.Minute, "the node advises a detach", advises)
 
 				w.boot(c.partner)
 				w.await(time.Minute, "the entry is repaired", func() bool { return c.victim.saw(node.EventDamage, "has repaired an entry") })
