@@ -172,7 +172,8 @@ func (l *loop) holdBack(m *pb.Message) bool {
 	if m.GetTerm() < l.state.Term || meta.GetIndex() <= l.commit || known && term == meta.GetTerm() {
 		return false // Raft keeps its log
 	}
-	if l.now.Sub(l.offerTakenAt) < tickInterval { // It has probably crossed the answer to that offer. If not, it is repeated.
+	if l.crossesAnswer(m) {
+		_ = l.raft.Step(l.taken) // Raft repeats the answer, which may have been lost.
 		return true
 	}
 	// The leader repeats its offer with higher indexes. A copy that followed them would never end.
@@ -181,6 +182,12 @@ func (l *loop) holdBack(m *pb.Message) bool {
 		l.touch()
 	}
 	return true
+}
+
+// crossesAnswer reports whether the leader has sent an offer before it learned that the node has taken an earlier one.
+// The node would otherwise copy the store again whenever its answer is slow, as on a busy machine.
+func (l *loop) crossesAnswer(m *pb.Message) bool {
+	return l.taken != nil && l.taken.GetTerm() == m.GetTerm() && l.taken.Snapshot.Metadata.GetIndex() <= l.commit
 }
 
 // takeOffer passes the snapshot to Raft once the store has all that it stands for, durably.
@@ -193,8 +200,8 @@ func (l *loop) takeOffer() {
 		l.offer = nil
 	} else if index <= h.checkpoint {
 		_ = l.raft.Step(l.offer) // it refuses only answers
+		l.taken = l.offer
 		l.offer = nil
-		l.offerTakenAt = l.now
 	}
 }
 

@@ -71,7 +71,7 @@ type loop struct {
 	suspect  *suspect
 	ranOff   bool // see planRunoff
 
-	offerTakenAt time.Time // when Raft last got a snapshot for which the store was copied
+	taken *pb.Message // the last offer that Raft has got, until the leader is known to have the answer; may be nil
 
 	commitWait commitWait
 	proposals  proposals
@@ -298,6 +298,9 @@ func (l *loop) step(m *pb.Message, share *raftlog.Share) error {
 	case pb.MsgHeartbeat:
 		if _, last := l.log.Bounds(); m.GetCommit() > last.Index && m.GetTerm() >= l.state.Term {
 			return fmt.Errorf("%w: it ends at entry %d, but has acknowledged entry %d", raftlog.ErrDamaged, last.Index, m.GetCommit())
+		}
+		if m.GetCommit() >= l.taken.GetSnapshot().GetMetadata().GetIndex() { // The leader sends no more than was acknowledged.
+			l.taken = nil
 		}
 	case pb.MsgApp:
 		if len(m.Entries) > 0 && l.isBehind() {

@@ -45,6 +45,7 @@ func (l *loop) rest() {
 	}
 	l.observe(raft.SoftState{}, l.state.Term)
 	l.raft, l.offer, l.suspect, l.outbox.delayed = nil, nil, nil, nil
+	l.taken = nil
 	l.endHandover(fmt.Errorf("%w: the node has stopped taking entries", ErrNoLeader))
 }
 

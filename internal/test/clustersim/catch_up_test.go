@@ -143,6 +143,44 @@ func (s *lateStream) Read(b []byte) (int, error) {
 	return s.Stream.Read(b)
 }
 
+// The leader repeats its offer every second, with a later entry. One copy is enough, however late the answer is.
+func TestCatchUp_OfferCrossesTheAnswer(t *testing.T) {
+	for name, delay := range map[string]func(*world, *process){
+		"slow disk": func(_ *world, p *process) { p.syncTime = 300 * time.Millisecond },
+		"lost answers": func(w *world, p *process) {
+			lost := 0
+			w.drops = func(from *process, _ string, message []byte) bool {
+				_, m, err := protocol.DecodeMessage(message)
+				if err != nil || from != p || m.GetType().String() != "MsgAppResp" || m.GetReject() {
+					return false
+				}
+				lost++
+				return lost <= 2
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, func(w *world) {
+				m, p := running3(w)
+				away := w.followers()[0].machine
+				away.process.stop()
+				removals["DeleteRecords"](p)()
+				stop := p.load(1000)
+				w.sleep(25 * time.Second) // The others erase the entries that it lacks.
+				back := w.boot(away)
+				delay(w, back)
+				w.sleep(20 * time.Second)
+				stop()
+				back.syncTime = 0
+				m.check()
+				if copies := back.node.Status().Copies; copies != 1 {
+					w.fail("the node has made %d copies, want one", copies)
+				}
+			})
+		})
+	}
+}
+
 // The Raft log lasts for two seconds of writes, and no round of a copy is that short.
 func TestCatchUp_RoundOutlastsTheRaftLog(t *testing.T) {
 	for name, wiped := range map[string]bool{"returns": false, "is wiped": true} {
