@@ -24,14 +24,14 @@ RUNFLAGS ?=
 
 # The checks share one build of this module, which compiles faster without debug information. Some tests run the go
 # command, and with the same flags it finds the packages already compiled.
-CHECKS = test test-ci test-full test-bugs test-sql lint staticcheck race sim kill liveness stress docs api
+CHECKS = test test-ci test-full test-bugs test-sql lint staticcheck race sim kill liveness stress docs api costs costs-since
 CHECK_FLAGS := $(shell $(GO) env GOFLAGS) '-tags=$(TAGS)' -gcflags=github.com/oncelog/oncelog/...=-dwarf=false
 $(CHECKS): export GOFLAGS := $(CHECK_FLAGS)
 
 .DEFAULT_GOAL := help
 
 ##@ Daily work
-.PHONY: run test test-ci lint race sim fuzz bench docs api clean help help-all
+.PHONY: run test test-ci lint race sim fuzz bench docs api costs costs-since clean help help-all
 
 run: ## kill and recover a pipeline, check that each record arrives exactly once, and measure the engine: DIR=dir
 	@echo "Building. The first time, this takes a minute or two."
@@ -63,6 +63,12 @@ docs: ## regenerate the reference pages and the README's results; make test-ci f
 
 api: ## add new exported names to the listings that keep the API compatible
 	$(GO) test -count=1 -run '^TestAPI_Compatible$$' ./internal/test/lint -api
+
+costs: ## rewrite the counts of work in internal/test/costs/costs.txt; make test-ci fails if they are stale
+	$(GO) test -vet=off -tags $(TAGS) -count=1 -timeout 30m -run '^TestCosts$$' ./internal/test/costs -costs.update
+
+costs-since: ## count the same work for an earlier commit, and print the large differences: COMMIT=commit
+	@GO="$(GO)" ./scripts/costs-since.sh '$(COMMIT)'
 
 clean: ## remove built files and cached test results
 	rm -rf bin

@@ -1,0 +1,359 @@
+package costs
+
+import (
+	"context"
+	"reflect"
+	"strconv"
+	"testing/synctest"
+	"time"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/log"
+)
+
+// An operation is something that users do every day.
+type operation struct {
+	name string
+	needs
+	// run gets a store that has been open for a minute. It calls one of the methods that count, unless the release
+	// lacks the operation.
+	run func(s *site)
+}
+
+// These are the reasons for growth that an operation would not strictly need.
+const (
+	oneFile      = "One file has the recovery points of all partitions."
+	searchByTime = "A search by time reads up to 1 MiB from the position that the index gives, and never more."
+	erasure      = "The erasure that follows overwrites what the journal has had since the last one."
+)
+
+const bulkSize = "The topic has a tenth of the size in megabytes."
+
+// operations run on a store of each shape.
+var operations = []operation{
+	{name: "Open", needs: needs{touches: everything}, run: open},
+	{name: "Open after a kill", needs: needs{touches: everything}, run: openAfterKill},
+	{name: "Close after a commit", needs: needs{touches: allPartitions, lists: producers}, run: func(s *site) {
+		s.commit()
+		s.count(s.close)
+	}},
+	{name: "an idle minute", run: idleMinute},
+	{name: "an idle minute with a waiting reader", needs: needs{touches: partitions}, run: func(s *site) {
+		r := newReader(s.store, oncelog.Latest())
+		defer r.Close()
+		minute, cancel := context.WithTimeout(ctx, time.Minute)
+		defer cancel()
+		s.count(func() {
+			_, err := r.Next(minute)
+			expect("the end of the wait", err, context.DeadlineExceeded)
+		})
+	}},
+
+	{name: "100 appends", run: appends},
+	{name: "100 appends with os durability", run: func(s *site) {
+		check(s.store.ChangeTopic(ctx, orders, func(c *oncelog.TopicConfig) error {
+			c.Durability = oncelog.DurabilityOS
+			return nil
+		}))
+		appends(s)
+	}},
+	{name: "an append and its checkpoint", needs: needs{lists: allPartitions, why: oneFile}, run: checkpoint},
+	{name: "100 calls of Send, each with a Flush", run: func(s *site) {
+		s.repeat(100, func() {
+			must(s.producer().SendTo(ctx, first, message))
+			check(s.producer().Flush(ctx))
+		})
+	}},
+	{name: "100 calls of SendOnce", run: func(s *site) {
+		if send := sendOnce(s); send != nil {
+			s.repeat(100, send)
+		}
+	}},
+	{name: "the first SendOnce", needs: needs{touches: partitions | segments, lists: records, why: searchByTime}, run: func(s *site) {
+		if send := sendOnce(s); send != nil {
+			sleep(10 * time.Minute) // No record is within the window any more.
+			s.count(send)
+		}
+	}},
+
+	{name: "20 commits", run: commits},
+	{name: "20 aborts", run: func(s *site) { s.repeat(20, func() { abort(&s.client) }) }},
+	{name: "20 calls of Store.Transact", run: func(s *site) {
+		store, ok := any(s.store).(interface {
+			Transact(context.Context, func(context.Context, *oncelog.Txn) error) error
+		})
+		if !ok {
+			return
+		}
+		s.repeat(20, func() {
+			check(store.Transact(ctx, func(_ context.Context, tx *oncelog.Txn) error {
+				write(tx)
+				return nil
+			}))
+		})
+	}},
+	{name: "20 new transactional producers", run: func(s *site) {
+		s.repeat(20, func() {
+			p := must(s.store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "new"}))
+			check(p.Close(ctx))
+		})
+	}},
+	{name: "20 commits of an offset", run: func(s *site) { s.repeat(20, func() { commitOffset(&s.client, "billing") }) }},
+	{name: "a pipeline over all records", needs: needs{touches: allOrders}, run: func(s *site) {
+		if run := pipeline(s.store); run != nil {
+			s.count(func() { expect("handled records", run(), s.sample.records) })
+		}
+	}},
+	{name: "a pipeline over one new record", needs: needs{touches: partitions}, run: func(s *site) {
+		if run := pipeline(s.store); run != nil {
+			run()
+			s.appendOne()
+			s.count(func() { expect("handled records", run(), 1) })
+		}
+	}},
+
+	{name: "Scan of all records", needs: needs{touches: allOrders}, run: func(s *site) {
+		s.count(func() { expect("records", scan(s.store), s.sample.records) })
+	}},
+	{name: "Records of all records", needs: needs{touches: allOrders}, run: func(s *site) {
+		readAll(s, func(r *oncelog.Reader) (n int) {
+			for _, err := range r.Records(ctx) {
+				check(err)
+				n++
+			}
+			return n
+		})
+	}},
+	{name: "Poll of all records", needs: needs{touches: allOrders}, run: func(s *site) {
+		readAll(s, func(r *oncelog.Reader) int { return len(must(r.Poll(ctx, 500))) })
+	}},
+	{name: "Next of all records", needs: needs{touches: allOrders}, run: func(s *site) {
+		readAll(s, func(r *oncelog.Reader) int {
+			must(r.Next(ctx))
+			return 1
+		})
+	}},
+	{name: "ReadTopic", needs: needs{touches: allOrders}, run: func(s *site) {
+		store, ok := any(s.store).(interface {
+			ReadTopic(context.Context, string, func(*oncelog.Record) error) error
+		})
+		if !ok {
+			return
+		}
+		n := 0
+		s.count(func() { check(store.ReadTopic(ctx, orders, tally(&n))) })
+		expect("records", n, s.sample.records)
+	}},
+	{name: "20 appends that a reader follows", needs: needs{touches: partitions}, run: func(s *site) {
+		r := newReader(s.store, oncelog.Latest())
+		defer r.Close()
+		s.repeat(20, func() {
+			s.appendOne()
+			must(r.Next(ctx))
+		})
+	}},
+	{name: "100 fetches of a new record", run: func(s *site) {
+		offset := end(s) - 1
+		s.repeat(100, func() { fetch(s, offset) })
+	}},
+	{name: "a fetch of an old record after a checkpoint", run: func(s *site) {
+		offset := old(s)
+		fetch(s, offset)
+		for range 150 {
+			abort(&s.client)
+		}
+		sleep(40 * time.Second)
+		s.count(func() { fetch(s, offset) })
+	}},
+	{name: "a rare read of an old record", run: func(s *site) {
+		p, offset := must(s.store.Find(first)), old(s)
+		rarely(s, func() { must(p.Read(offset, log.ReadOptions{BytesMax: 1})).Close() })
+	}},
+	{name: "a rare search by time", needs: needs{lists: records, why: searchByTime}, run: func(s *site) {
+		p, at := must(s.store.Find(first)), weeksAgo(1).Add(-day)
+		rarely(s, func() { must(p.OffsetForTime(at.UnixMilli(), oncelog.ReadCommitted)) })
+	}},
+	{name: "20 jobs of a queue", needs: needs{touches: partitions}, run: func(s *site) {
+		q := must(s.store.NewQueue(ctx, oncelog.QueueOptions{Group: "workers", Topic: orders, Start: oncelog.Latest()}))
+		s.repeat(20, func() {
+			s.appendOne()
+			check(q.Accept(ctx, must(q.Receive(ctx))))
+		})
+		check(q.Close(ctx))
+	}},
+
+	{name: "creating a topic", run: createTopic},
+	{name: "deleting a small topic", needs: needs{lists: allPartitions, why: erasure}, run: func(s *site) { deleteTopic(s, bills) }},
+	{name: "deleting the large topic", needs: needs{touches: partitions | segments, lists: otherPartitions | groups, why: erasure}, run: func(s *site) { deleteTopic(s, orders) }},
+	{name: "retention of all records", needs: needs{touches: partitions | segments, lists: otherPartitions | producers | aborts, why: erasure}, run: func(s *site) {
+		check(s.store.AlterTopic(ctx, orders, oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionAge: time.Minute}))
+		s.countWithMinutes(6, func() {})
+		expect("records", scan(s.store), 0)
+	}},
+	{name: "compaction of one partition", needs: needs{touches: segments | records, lists: otherPartitions}, run: func(s *site) {
+		check(s.store.AlterTopic(ctx, orders, oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
+		s.count(func() { must(s.store.Compact(ctx, first, oncelog.CompactOptions{Active: true})) })
+		expect("records were removed", scan(s.store) < s.sample.records, true)
+	}},
+}
+
+// nodeOperations run on a cluster of one node, which has the Raft log of a larger one but needs no network.
+var nodeOperations = []operation{
+	{name: "one node: Open", needs: needs{touches: everything}, run: open},
+	{name: "one node: Open after a kill", needs: needs{touches: everything}, run: openAfterKill},
+	{name: "one node: an idle minute", needs: needs{why: "An idle node writes every two seconds, to notice a disk that hangs."}, run: idleMinute},
+	{name: "one node: 100 appends", run: appends},
+	{name: "one node: an append and its checkpoint", run: checkpoint},
+	{name: "one node: 20 commits", run: commits},
+	{name: "one node: creating a topic", run: createTopic},
+	{name: "one node: appending 8 MB in bulk", run: func(s *site) { s.countWithMinutes(1, func() { appendBulk(&s.client, bills, 8) }) }},
+	{name: "one node: deleting a bulk topic", needs: needs{why: bulkSize}, run: func(s *site) {
+		appendBulk(&s.client, bills, s.sample.size/10)
+		s.count(func() { check(s.store.DeleteTopic(ctx, bills)) })
+	}},
+	{name: "one node: deleting a bulk topic, and the next minute", needs: needs{why: bulkSize}, run: func(s *site) {
+		appendBulk(&s.client, bills, s.sample.size/10)
+		deleteTopic(s, bills)
+	}},
+}
+
+func open(s *site) {
+	s.close()
+	s.countWithMinutes(1, s.open)
+}
+
+func openAfterKill(s *site) {
+	for range 20 {
+		s.commit()
+	}
+	s.kill()
+	s.countWithMinutes(1, s.open)
+}
+
+func idleMinute(s *site) { s.countWithMinutes(1, func() {}) }
+func appends(s *site)    { s.repeat(100, s.appendOne) }
+func commits(s *site)    { s.repeat(20, s.commit) }
+
+func checkpoint(s *site) {
+	s.appendOne()
+	sleep(time.Minute)
+	s.countWithMinutes(1, s.appendOne)
+}
+
+func createTopic(s *site) {
+	s.count(func() { check(s.store.CreateTopic(ctx, "new", oncelog.TopicConfig{Partitions: 4})) })
+}
+
+func deleteTopic(s *site, name string) {
+	s.countWithMinutes(1, func() { check(s.store.DeleteTopic(ctx, name)) })
+}
+
+// bulk is a value that a cluster writes only once.
+var bulk = make([]byte, 1_000_000)
+
+func appendBulk(c *client, topic string, megabytes int) {
+	for range megabytes {
+		c.append(oncelog.TopicPartition{Topic: topic}, time.Now(), bulk, oncelog.AppendOptions{})
+	}
+}
+
+func newReader(s *oncelog.Store, start oncelog.Start) *oncelog.Reader {
+	return must(s.NewReader(oncelog.ReaderOptions{Topic: orders, Isolation: oncelog.ReadCommitted, Start: start}))
+}
+
+// tally returns a function that counts records in n.
+func tally(n *int) func(*oncelog.Record) error {
+	return func(*oncelog.Record) error {
+		*n++
+		return nil
+	}
+}
+
+// scan returns the number of orders.
+func scan(s *oncelog.Store) (n int) {
+	r := newReader(s, oncelog.Earliest())
+	defer r.Close()
+	check(r.Scan(ctx, tally(&n)))
+	return n
+}
+
+// readAll counts a new reader of all orders. Each call of some returns how many records it has read.
+func readAll(s *site, some func(*oncelog.Reader) int) {
+	s.count(func() {
+		r := newReader(s.store, oncelog.Earliest())
+		defer r.Close()
+		for n := 0; n < s.sample.records; {
+			got := some(r)
+			expect("the reader advances", got > 0, true)
+			n += got
+		}
+	})
+}
+
+// end returns the end of the first partition of the orders.
+func end(s *site) int64 { return must(must(s.store.Find(first)).Offsets()).LogEnd }
+
+// old returns an offset in the middle of what the shape has written to the first partition of the orders.
+func old(s *site) int64 { return max(end(s)-newest-3, 0) / 2 }
+
+// fetch fetches one batch of the first partition of the orders.
+func fetch(s *site, offset int64) {
+	requests := []oncelog.FetchRequest{{TopicPartition: first, Offset: offset, BytesMax: 1}}
+	result := must(s.store.Fetch(ctx, requests, oncelog.FetchOptions{Isolation: oncelog.ReadCommitted}))[0]
+	check(result.Err)
+	expect("the fetch has a batch", result.Len() > 0, true)
+	result.Close()
+}
+
+// rarely counts a second call of f, which comes after the store has closed the idle segments.
+func rarely(s *site, f func()) {
+	f()
+	sleep(5 * time.Minute)
+	s.count(f)
+}
+
+// sendOnce returns a function that sends an order with a new id, or nil if the release lacks SendOnce.
+func sendOnce(s *site) func() {
+	p, ok := any(s.producer()).(interface {
+		SendOnce(context.Context, string, string, oncelog.Message) (oncelog.Ack, bool, error)
+	})
+	if !ok {
+		return nil
+	}
+	id := 0
+	return func() {
+		id++
+		_, isRepeat, err := p.SendOnce(ctx, orders, strconv.Itoa(id), message)
+		check(err)
+		expect("a repeat", isRepeat, false)
+	}
+}
+
+// pipeline returns a function that writes a bill for each new order and returns their number, or nil if the release
+// lacks RunPipeline. Such a release also lacks the types of its arguments, so the call uses reflection.
+func pipeline(s *oncelog.Store) func() int {
+	method := reflect.ValueOf(s).MethodByName("RunPipeline")
+	if !method.IsValid() {
+		return nil
+	}
+	options := reflect.New(method.Type().In(1)).Elem()
+	options.FieldByName("Group").SetString("pipeline")
+	options.FieldByName("Topic").SetString(orders)
+	options.FieldByName("StopAtEnd").SetBool(true)
+	handled := 0
+	handle := reflect.MakeFunc(method.Type().In(2), func(args []reflect.Value) []reflect.Value {
+		handled++
+		synctest.Wait() // Otherwise the scheduler would decide when a commit ends, and so how many there are.
+		out := args[2].Interface().(interface {
+			Send(string, oncelog.Message) error
+		})
+		err := out.Send(bills, message)
+		return []reflect.Value{reflect.ValueOf(&err).Elem()}
+	})
+	return func() int {
+		handled = 0
+		err, _ := method.Call([]reflect.Value{reflect.ValueOf(ctx), options, handle})[0].Interface().(error)
+		check(err)
+		return handled
+	}
+}
