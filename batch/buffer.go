@@ -22,7 +22,12 @@ type buffer struct {
 // scratch has the buffers for one use. A pool learns the usual size, and drops buffers that are
 // larger than 95 % of those it sees. So each use has its own, one for small batches and one for
 // large ones.
-type scratch struct{ small, large bytebufferpool.Pool }
+type scratch struct {
+	_     [0]atomic.Int64 // A pool has 64-bit counters, which 32-bit systems do not align by themselves.
+	small bytebufferpool.Pool
+	_     [0]atomic.Int64
+	large bytebufferpool.Pool
+}
 
 // smallMax is the size of the largest input that counts as small, in bytes.
 const smallMax = 16 << 10

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/valyala/bytebufferpool"
@@ -155,7 +156,12 @@ func cutBuffers(all net.Buffers, bytes int) (first, rest net.Buffers) {
 // responseBuffers has the buffers for the responses of one API. A pool drops buffers of a size that
 // it rarely sees. So small and large responses have a pool each, which also keeps a small one from
 // holding much more memory than it was charged for.
-type responseBuffers struct{ small, large bytebufferpool.Pool }
+type responseBuffers struct {
+	_     [0]atomic.Int64 // A pool has 64-bit counters, which 32-bit systems do not align by themselves.
+	small bytebufferpool.Pool
+	_     [0]atomic.Int64
+	large bytebufferpool.Pool
+}
 
 // get returns an empty buffer for a response of about size bytes, and its pool.
 func (r *responseBuffers) get(size int) (*bytebufferpool.ByteBuffer, *bytebufferpool.Pool) {

@@ -12,7 +12,8 @@
 //
 // The tests TestDocuments* check the links of all documents, and the manual's commands of make and go.
 //
-// TestPlatforms checks the types of the code for the other systems and processors.
+// TestPlatforms checks the types of the code for the other systems and processors, and that the 64-bit counters of
+// dependencies are aligned on 32 bits.
 //
 // TestDownload_NoFixtures keeps large fixtures out of the module that users download.
 //

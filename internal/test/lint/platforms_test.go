@@ -22,6 +22,7 @@ func TestPlatforms(t *testing.T) {
 	portable := []string{".", "./broker/brokertest", "./cluster", "./cmd/oncelog"}
 	for platform, patterns := range map[string][]string{
 		"linux/arm64":   {"-test", "./..."},
+		"linux/386":     portable,
 		"darwin/arm64":  portable,
 		"windows/amd64": portable,
 	} {
@@ -64,7 +65,8 @@ type importFunc func(path string) (*types.Package, error)
 
 func (f importFunc) Import(path string) (*types.Package, error) { return f(path) }
 
-// checkTypes returns the type errors of some packages of the module in dir, for a system and processor.
+// checkTypes returns the type errors and the unaligned counters of some packages of the module in dir, for a system and
+// processor.
 func checkTypes(t *testing.T, dir, platform string, patterns ...string) (complaints []string) {
 	t.Helper()
 	system, arch, _ := strings.Cut(platform, "/")
@@ -77,6 +79,7 @@ func checkTypes(t *testing.T, dir, platform string, patterns ...string) (complai
 		t.Fatalf("go list: %v", err)
 	}
 	fset, checked := token.NewFileSet(), map[string]*types.Package{"unsafe": types.Unsafe}
+	counters := counters{}
 	for d := json.NewDecoder(bytes.NewReader(list)); d.More(); { // A package comes after those that it imports.
 		var p listed
 		if err := d.Decode(&p); err != nil {
@@ -96,8 +99,15 @@ func checkTypes(t *testing.T, dir, platform string, patterns ...string) (complai
 				return nil, fmt.Errorf("go list did not name %s", path)
 			}),
 		}
-		path, _, _ := strings.Cut(p.ImportPath, " ")                               // without the test that it is built for
-		checked[p.ImportPath], _ = config.Check(path, fset, p.parse(t, fset), nil) // Error has the errors.
+		path, _, _ := strings.Cut(p.ImportPath, " ") // without the test that it is built for
+		files, info := p.parse(t, fset), &types.Info{}
+		if config.IgnoreFuncBodies {
+			counters.collect(path, files)
+		} else if config.Sizes.Sizeof(types.Typ[types.Int]) < 8 {
+			info.Types = map[ast.Expr]types.TypeAndValue{}
+		}
+		checked[p.ImportPath], _ = config.Check(path, fset, files, info) // Error has the errors.
+		complaints = append(complaints, counters.unaligned(fset, info, config.Sizes)...)
 	}
 	return complaints
 }
