@@ -196,9 +196,11 @@ func (h *nodeStores) LastPoint() func(context.Context) {
 
 // Close closes the stores.
 func (h *nodeStores) Close(ctx context.Context) error {
-	if s := h.leader.Load(); s != nil {
+	s := cmp.Or(h.leader.Load(), h.first)
+	s.isServed.Store(true)
+	s.finishWork(ctx)
+	if s != h.first {
 		h.first.stopWork(ctx)
-		return s.close(ctx)
 	}
-	return h.first.close(ctx)
+	return s.close(ctx)
 }

@@ -4,22 +4,27 @@ import (
 	"context"
 
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/basics/work"
 )
 
-// finishWork does the periodic work that is overdue and has not had its turn in this run.
+// finishWork does the periodic work that is overdue and has not had its turn in this run, and reports what is left.
 func (s *Store) finishWork(ctx context.Context) {
 	if s.hasFinished.Swap(true) {
 		return
+	}
+	if s.isServed.Load() {
+		ctx = work.Skipping()
 	}
 	if !s.catalog.IsPruningOverdue() && !s.catalog.IsErasureOverdue() {
 		return
 	}
 	steps := s.tasks.Steps()
-	if s.catalog.IsRemovalOverdue() {
+	if s.catalog.IsRemovalOverdue() && !s.follows {
 		steps = append(steps, owner.Inside(s.transactions).Steps()...)
 	}
 	s.catalog.Finish(ctx, steps)
 }
 
-// SkipOverdueWork keeps Store.Close from removing anything. The background work is not affected.
-func (in storeInside) SkipOverdueWork() { in.s.hasFinished.Store(true) }
+// SkipOverdueWork keeps Store.Close from removing anything. It then only reports the work. The background work is not
+// affected.
+func (in storeInside) SkipOverdueWork() { in.s.isServed.Store(true) }

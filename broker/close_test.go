@@ -3,6 +3,8 @@ package broker_test
 import (
 	"context"
 	"errors"
+	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/oncelog/oncelog"
@@ -15,6 +17,12 @@ func TestClose_RemovesNothing(t *testing.T) {
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	o := broker.Options{Store: oncelog.Options{FS: oncelog.NewMemFS()}}
+	var reports atomic.Int32
+	o.Store.Events = func(e oncelog.Event) {
+		if e.Kind == oncelog.EventMaintenanceFailed && strings.Contains(e.File, "retention") {
+			reports.Add(1)
+		}
+	}
 	tp := oncelog.TopicPartition{Topic: "orders"}
 	for run, closing := range []context.Context{t.Context(), t.Context(), ended, t.Context()} {
 		b, err := broker.Start("data", o)
@@ -39,6 +47,9 @@ func TestClose_RemovesNothing(t *testing.T) {
 		})
 		if err := errors.Join(err, b.Close(closing)); err != nil || records != run+1 {
 			t.Fatalf("run %d has %d records: %v", run+1, records, err)
+		}
+		if n := int(reports.Load()); n != run { // The first run has created the store.
+			t.Fatalf("%d runs have reported the retention that they left, want %d", n, run)
 		}
 	}
 }

@@ -90,11 +90,16 @@ func (u *upkeep) finish(ctx context.Context) {
 		return
 	}
 	retain := func(ctx context.Context) bool {
+		if ctx.Err() != nil {
+			age, bytes := u.log.config.Load().retention()
+			return age <= 0 && bytes <= 0
+		}
 		u.retain(ctx)
 		return ctx.Err() == nil
 	}
-	for _, name := range work.Finish(ctx, false, work.Step{Name: "retention", Do: retain}) {
-		u.log.reportMaintenance(name, work.ErrLeftOver)
+	left, why := work.Finish(ctx, false, work.Step{Name: "retention", Do: retain})
+	for _, name := range left {
+		u.log.reportMaintenance(name, why)
 	}
 }
 

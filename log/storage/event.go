@@ -1,9 +1,12 @@
 package storage
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/basics/work"
 )
 
 // EventKind is the kind of an Event.
@@ -143,6 +146,9 @@ func (e *Event) what() string {
 	case EventCheckpointBad:
 		return "a checkpoint file is damaged or could not be read" + e.file(": %s")
 	case EventMaintenanceFailed:
+		if errors.Is(e.Err, work.ErrNotBegun) || errors.Is(e.Err, work.ErrSkipped) {
+			return "background work is left for the next run" + e.file(": %s")
+		}
 		return "background work failed and will be tried again" + e.file(": %s")
 	}
 	return e.whatOfStore()

@@ -3,6 +3,7 @@ package work
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -33,23 +34,40 @@ const (
 type Step struct {
 	// Name describes the work in reports.
 	Name string
-	// Do works until ctx ends, and reports whether nothing is left. What it has done must stay done.
+	// Do works until ctx ends, and reports whether nothing is left. What it has done must stay done. If ctx has
+	// ended before, Do neither works nor waits.
 	Do func(ctx context.Context) (isDone bool)
 }
 
-// ErrLeftOver is the error to report for the steps that Finish returns.
-var ErrLeftOver = errors.New("the time for this work in Close was too short, so the next run continues; " +
-	"if this repeats, let the program run longer once, or call Store.Compact for compaction")
+// The reasons for which work is left for the next run.
+var (
+	ErrLeftOver = errors.New("the time for this work in Close was too short, so the next run continues; " +
+		"if this repeats, let the program run longer once, or call Store.Compact for compaction")
+	ErrNotBegun = errors.New("the context of Close had ended; if this repeats, give Close a new context, " +
+		"or let the program run for 30 seconds after its first append")
+	ErrSkipped = errors.New("a server begins no such work when it stops; if this repeats, " +
+		"let it run for 30 seconds after its first append")
+)
 
-// Finish does overdue work before its owner stops, and returns the names of the steps that have left some. It takes at
-// most finishMax, and at most half of the time that ctx has left. If the disk hangs, Finish returns all the same, and
-// the step goes on alone. If ctx has ended, it does nothing.
+// Skipping returns the context with which Finish only names the work, for an owner that does none when it stops.
+func Skipping() context.Context {
+	ctx, cancel := context.WithCancelCause(context.Background())
+	cancel(ErrSkipped)
+	return ctx
+}
+
+// Finish does overdue work before its owner stops, and returns the names of the steps that have left some, and why. It
+// takes at most finishMax, and at most half of the time that ctx has left. If the disk hangs, Finish returns all the same,
+// and the step goes on alone.
+//
+// If ctx has ended, Finish does no work, because a user may have stopped the program to save records from a wrong
+// setting. It then returns one name that lists all steps with overdue work.
 //
 // With isManual, the steps run on the caller's goroutine and finishMax does not apply, so that a simulation is
 // deterministic.
-func Finish(ctx context.Context, isManual bool, steps ...Step) (left []string) {
+func Finish(ctx context.Context, isManual bool, steps ...Step) (left []string, why error) {
 	if ctx.Err() != nil {
-		return nil
+		return nameOverdue(ctx, steps)
 	}
 	ctx, cancel := halve(ctx)
 	defer cancel()
@@ -69,7 +87,23 @@ func Finish(ctx context.Context, isManual bool, steps ...Step) (left []string) {
 			left = append(left, s.Name)
 		}
 	}
-	return left
+	return left, ErrLeftOver
+}
+
+// nameOverdue is Finish for a context that has ended.
+func nameOverdue(ended context.Context, steps []Step) (left []string, why error) {
+	for _, s := range steps {
+		if !s.Do(ended) {
+			left = append(left, s.Name)
+		}
+	}
+	if len(left) > 0 {
+		left = []string{strings.Join(left, ", ")}
+	}
+	if errors.Is(context.Cause(ended), ErrSkipped) {
+		return left, ErrSkipped
+	}
+	return left, ErrNotBegun
 }
 
 // share runs the steps in order, and keeps each from starving the later ones: all but the last get only half of the
@@ -115,7 +149,7 @@ func (t *Task) Finish(ctx context.Context) (isDone bool) {
 	if t.hasRun.Load() || !t.mayBeOverdue() || !t.IsOverdue() {
 		return true
 	}
-	if t.Lock(ctx) != nil {
+	if ctx.Err() != nil || t.Lock(ctx) != nil {
 		return false
 	}
 	defer t.Unlock()

@@ -32,7 +32,7 @@ func TestFinish_SharesTheTime(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			left := Finish(t.Context(), false, c.steps...)
+			left, _ := Finish(t.Context(), false, c.steps...)
 			if took := time.Since(began); !slices.Equal(left, c.left) || took > finishMax {
 				t.Errorf("%s: after %v, %q are left", name, took, left)
 			}

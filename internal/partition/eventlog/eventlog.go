@@ -3,9 +3,11 @@ package eventlog
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 
 	"github.com/oncelog/oncelog/internal/basics/text"
+	"github.com/oncelog/oncelog/internal/basics/work"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
@@ -30,6 +32,9 @@ func Write(logger *slog.Logger, e storage.Event) {
 	}
 	if e.Unacknowledged { // a normal result of a crash, whose sentence has the reason
 		level, e.Err = slog.LevelInfo, nil
+	}
+	if errors.Is(e.Err, work.ErrSkipped) { // Every short run of a server ends so.
+		level = slog.LevelInfo
 	}
 	if !logger.Enabled(context.Background(), level) {
 		return

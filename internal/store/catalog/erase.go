@@ -38,7 +38,7 @@ type eraser struct {
 	tasks                  work.Tasks // those three
 	requests               atomic.Int64
 
-	hasRun   atomic.Bool   // Since the store was opened, the segments were erased once with enough time.
+	served   atomic.Int64  // the number of requests for which the segments were erased with enough time; -1 at first
 	closing  chan struct{} // closed by finish, which takes over from the task segments
 	takeOver func()        // closes closing, once
 
@@ -76,6 +76,7 @@ const (
 func newEraser(o *Options, r *registry, c *cleaner.Cleaner, store eraserStore) *eraser {
 	e := &eraser{o: o, registry: r, cleaner: c, store: store, closing: make(chan struct{})}
 	e.takeOver = sync.OnceFunc(func() { close(e.closing) })
+	e.served.Store(-1)
 	e.copies = eraseTask(e.eraseCopies)
 	e.segments = eraseTask(e.eraseSegments)
 	e.cuts = eraseTask(e.eraseCuts)
@@ -184,8 +185,10 @@ type shortened struct {
 // eraseSegments erases the records below the log starts. With the cleaner disabled it rewrites no
 // segment, and only removes whole ones.
 func (e *eraser) eraseSegments(ctx context.Context) time.Duration {
+	requests := e.requests.Load()
 	due := e.shortened()
 	if len(due) == 0 {
+		e.served.Store(requests)
 		return 0
 	}
 	// Nothing is changed before the topics have their configuration.
@@ -201,14 +204,16 @@ func (e *eraser) eraseSegments(ctx context.Context) time.Duration {
 			return 0
 		}
 	}
-	return e.eraseShortened(ctx, due)
+	return e.eraseShortened(ctx, requests, due)
 }
 
-// finish erases the segments now, if the store was not open long enough for that. It reports whether the time was
+// finish erases the segments now, if the store was not open long enough after the last removal. It reports whether the time was
 // enough.
 func (e *eraser) finish(ctx context.Context) (isDone bool) {
-	if e.hasRun.Load() {
-		return true
+	requests := e.requests.Load()
+	isServed := func() bool { return e.served.Load() >= requests }
+	if isServed() || ctx.Err() != nil {
+		return isServed()
 	}
 	e.takeOver()
 	e.cleaner.Hurry(ctx)
@@ -216,14 +221,14 @@ func (e *eraser) finish(ctx context.Context) (isDone bool) {
 		return false
 	}
 	defer e.segments.Unlock()
-	if !e.hasRun.Load() {
-		e.eraseShortened(ctx, e.shortened())
+	if !isServed() {
+		e.eraseShortened(ctx, requests, e.shortened())
 	}
-	return e.hasRun.Load() || e.o.retentionHeld()
+	return isServed() || e.o.retentionHeld()
 }
 
-// eraseShortened is eraseSegments after its delay.
-func (e *eraser) eraseShortened(ctx context.Context, due []shortened) (pause time.Duration) {
+// eraseShortened is eraseSegments after its delay. The list due covers so many requests.
+func (e *eraser) eraseShortened(ctx context.Context, requests int64, due []shortened) (pause time.Duration) {
 	e.retrying = ctx.Err() != nil || e.o.retentionHeld()
 	if e.retrying {
 		e.segments.Wake()
@@ -232,7 +237,7 @@ func (e *eraser) eraseShortened(ctx context.Context, due []shortened) (pause tim
 	lacksTime := false
 	defer func() {
 		if !lacksTime {
-			e.hasRun.Store(true)
+			e.served.Store(requests)
 		}
 	}()
 	failed := func(s shortened, err error) {

@@ -107,19 +107,23 @@ func (c *Catalog) IsErasureOverdue() bool {
 }
 
 // Finish runs the given steps, and then retention, erasure and compaction if they are overdue. It reports the work
-// for which the time was too short. Call it once, before Close.
+// that is left. Call it once, before Close.
 func (c *Catalog) Finish(ctx context.Context, steps []work.Step) {
 	steps = append(steps, work.Step{Name: "retention", Do: c.tasks.retention.Finish})
 	erase := func(ctx context.Context) bool { return !c.IsErasureOverdue() || c.eraser.finish(ctx) }
 	steps = append(steps, work.Step{Name: "erasure", Do: erase})
 	steps = append(steps, work.Step{Name: "compaction", Do: c.finishCompaction}) // The last step may take all the time.
-	for _, name := range work.Finish(ctx, c.o.Manual, steps...) {
-		c.failed(topic.Partition{}, name, work.ErrLeftOver)
+	left, why := work.Finish(ctx, c.o.Manual, steps...)
+	for _, name := range left {
+		c.failed(topic.Partition{}, name, why)
 	}
 }
 
 // finishCompaction is the step of Finish that compacts. Its second turn is for the logs that the first has left.
 func (c *Catalog) finishCompaction(ctx context.Context) (isDone bool) {
+	if ctx.Err() != nil {
+		return c.tasks.compaction.Finish(ctx) && !c.cleaner.IsBehind()
+	}
 	c.cleaner.Hurry(ctx)
 	if !c.cleaner.IsBehind() {
 		return c.tasks.compaction.Finish(ctx) && !c.cleaner.IsBehind()

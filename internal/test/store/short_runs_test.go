@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -289,5 +290,79 @@ func TestShortRun_ReportsErasureThatCompactionHasBlocked(t *testing.T) {
 		if !isReported.Load() {
 			t.Error("Close has neither erased the record nor reported that")
 		}
+	})
+}
+
+// leftWork returns an event handler that collects the names of the work that is left.
+func leftWork(names *[]string) func(oncelog.Event) {
+	return func(e oncelog.Event) {
+		if e.Kind == oncelog.EventMaintenanceFailed {
+			*names = append(*names, strings.Split(e.File, ", ")...)
+		}
+	}
+}
+
+func TestShortRun_EndedContextReportsTheWork(t *testing.T) {
+	forEachOldStore(t, func(b *oldStore) {
+		var left []string
+		b.o.Events = leftWork(&left)
+		s := must(oncelog.Open("data", b.o))
+		b.write(s)
+		began := time.Now()
+		check(s.Close(ended()))
+		if took := time.Since(began); took > 0 {
+			b.t.Errorf("Close has waited for %v", took)
+		}
+		must(b.o.FS.Stat("data/.kafka_cleanshutdown"))
+		for _, name := range []string{"retention", "compaction", "pruning of committed offsets", "trim the transaction log"} {
+			if !slices.Contains(left, name) {
+				b.t.Errorf("%q is not among %q", name, left)
+			}
+		}
+		b.wantDone("")
+
+		left = nil
+		s = must(oncelog.Open("data", b.o))
+		b.write(s)
+		b.pass(s, 2*time.Minute)
+		check(s.Close(ended()))
+		if left != nil {
+			b.t.Errorf("a long run has left %q", left)
+		}
+	})
+}
+
+func TestShortRun_OwnLogReportsRetention(t *testing.T) {
+	var left []string
+	o := log.Options{FS: vfs.NewMem(), Config: log.Config{Delete: true, RetentionBytes: 4000}}
+	o.Events = func(e log.Event) {
+		if e.Kind == log.EventKind(oncelog.EventMaintenanceFailed) {
+			left = append(left, e.File)
+		}
+	}
+	synctest.Test(t, func(t *testing.T) {
+		for range 2 {
+			l := must(log.Open("log", o))
+			must(l.Append(t.Context(), recordsOf(batch.Plain, "x"), log.AppendOptions{}))
+			must(l.Close(ended()))
+		}
+	})
+	if !slices.Equal(left, []string{"retention"}) {
+		t.Errorf("left are %q, want the retention of the second run", left)
+	}
+}
+
+// The erasure of the first deletion must not count for the second one.
+func TestShortRun_ErasesTheLastDeletion(t *testing.T) {
+	forEachOldStore(t, func(b *oldStore) {
+		b.run(func(s *oncelog.Store) {
+			b.write(s)
+			mustAppend(b.t, s, partition(0), secret)
+			b.write(s)
+			must(must(s.Find(partition(0))).DeleteRecords(b.t.Context(), 1))
+			b.pass(s, time.Minute)
+			must(must(s.Find(partition(0))).DeleteRecords(b.t.Context(), 2))
+		})
+		(&erasing{t: b.t, mem: b.o.FS.(*vfs.Mem)}).checkErased(nil)
 	})
 }
