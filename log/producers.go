@@ -104,6 +104,19 @@ func (h held) ForgetProducers(idle time.Duration, before int64) int {
 	return h.log.removeProducers(idle, before, forgetting)
 }
 
+// ShedProducers removes the producers that have ended or expired, if the log collects producers. A store calls it after
+// StopAppends, because its run may have been too short for ExpireProducers.
+func (h held) ShedProducers(hasEnded func(id int64) bool) {
+	l := h.log
+	if !l.collectsProducers() {
+		return
+	}
+	l.ExpireProducers()
+	l.appendMu.Lock()
+	defer l.appendMu.Unlock()
+	l.forgotten += l.table.ForgetEnded(hasEnded)
+}
+
 // ExpireRefusals forgets the refused batches that will not be sent again, and returns the number of the others.
 func (h held) ExpireRefusals() int {
 	l := h.log

@@ -38,9 +38,23 @@ const (
 	// crash loses at most half of a run, and a long run writes rarely.
 	idleFirstShare   = 100
 	idleLongestShare = 10
-	// Close writes it unless less than a ten-thousandth has passed, so that a brief opening changes no file.
+	// Close writes it unless less than a ten-thousandth has passed, so that a brief opening changes no file. If the log
+	// collects producers, every run counts.
 	idleCloseShare = 10_000
 )
+
+// fewProducers is the number of producers that a log may keep without any extra work in Close.
+const fewProducers = 16
+
+// collectsProducers reports whether the log has more than a few producers, and this run may have added one.
+func (l *Log) collectsProducers() bool {
+	if !l.metrics.hasNewRecords.Load() {
+		return false
+	}
+	l.appendMu.Lock()
+	defer l.appendMu.Unlock()
+	return l.table.Len() > fewProducers
+}
 
 func (l *Log) idlePath() string { return filepath.Join(l.o.Dir, segment.IdleName) }
 
@@ -117,6 +131,9 @@ func (l *Log) areIdleTimesDue(lived int64) bool {
 // saveIdleTimesAtClose is saveIdleTimes for a log that is being closed.
 func (l *Log) saveIdleTimesAtClose() {
 	least := l.shortestIdle() / idleCloseShare
+	if l.collectsProducers() {
+		least = 0
+	}
 	if l.lived()-l.idle.savedAfter.Load() > least.Milliseconds() {
 		l.saveIdleTimes()
 	}

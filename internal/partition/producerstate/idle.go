@@ -189,6 +189,18 @@ func (t *Table) ForgetRestored(idle int64, n int) (forgotten int) {
 	return forgotten
 }
 
+// ForgetEnded removes the producers that will never send again, unless they have an ongoing transaction. It returns
+// their number.
+func (t *Table) ForgetEnded(hasEnded func(id int64) bool) (forgotten int) {
+	for handle := t.entries.n; handle > 0; handle-- { // A removal moves the last entry into the hole.
+		if e := t.entries.at(handle); !e.open() && hasEnded(e.id) {
+			t.remove(handle)
+			forgotten++
+		}
+	}
+	return forgotten
+}
+
 func (t *Table) expireRestored(l *list, least int64, n int) (expired int) {
 	for ; l.head != 0 && expired < n; expired++ {
 		idle, isRestored := t.entries.at(l.head).restoredIdle()

@@ -59,6 +59,7 @@ type shutdown struct {
 	err   error         // the result of run; set before ended is closed
 
 	lackingFiles atomic.Int64 // logs that had no space for their derived files
+	ownProducers ownProducers
 }
 
 // await waits until run has ended. It returns false if ctx ended more than closeGrace
@@ -104,6 +105,7 @@ func (s *shutdown) run(ctx context.Context) error {
 	if c.workers != nil {
 		c.workers.Close()
 	}
+	s.shedProducers(list)
 	c.settleTogether(ctx, list)
 	err := inParallel(len(list), c.o.Parallelism, func(i int) error { return s.closeLog(ctx, list[i]) })
 	if c.o.ReadOnly {

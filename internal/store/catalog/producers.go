@@ -2,6 +2,8 @@ package catalog
 
 import (
 	"cmp"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
@@ -54,5 +56,49 @@ func (m *maintenance) forget() {
 func (p *partition) noteRemovedProducers() {
 	if p.seen.bytes == p.log.AppendedBytes() {
 		p.seen.bytes--
+	}
+}
+
+// ownProducers has the ids of the idempotent producers that live in this process. They end with the store, and so cannot
+// retry a batch in the next run. A program that runs for milliseconds would otherwise leave one in each run, for longer
+// than it will ever have run in all.
+type ownProducers struct {
+	mu     sync.Mutex // leaf
+	ranges []idRange  // in the order of their creation
+}
+
+type idRange struct{ first, last int64 }
+
+// ownRangesMax limits the memory of ownProducers. A run that needs more is long enough for producers to expire.
+const ownRangesMax = 64
+
+// NoteOwnProducer records that a producer without a transactional id ends with the store.
+func (c *Catalog) NoteOwnProducer(id int64) {
+	o := &c.shutdown.ownProducers
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if n := len(o.ranges); n > 0 && o.ranges[n-1].last == id-1 {
+		o.ranges[n-1].last = id
+	} else if n < ownRangesMax {
+		o.ranges = append(o.ranges, idRange{id, id})
+	}
+}
+
+// shedProducers removes the producers that end with the store, or have expired. The logs must refuse appends by now, so
+// that no retry can come afterwards. In a cluster the other nodes go on, and producers expire there as usual.
+func (s *shutdown) shedProducers(list []*partition) {
+	if s.c.member != nil {
+		return
+	}
+	s.ownProducers.mu.Lock()
+	ranges := slices.Clone(s.ownProducers.ranges)
+	s.ownProducers.mu.Unlock()
+	hasEnded := func(id int64) bool {
+		return slices.ContainsFunc(ranges, func(r idRange) bool { return r.first <= id && id <= r.last })
+	}
+	for _, p := range list {
+		if p.serves() {
+			own(p.log).ShedProducers(hasEnded)
+		}
 	}
 }

@@ -210,3 +210,54 @@ func TestProducers_IdleTimesOfALongerLog(t *testing.T) {
 		}
 	})
 }
+
+// Each run is far shorter than a ten-thousandth of the expiration. The old producers lack ten of them.
+func TestProducers_VeryShortRunsCount(t *testing.T) {
+	sample.Slow(t)
+	const old, run = 40, 100 * time.Millisecond
+	forEachIdleBed(t, func(b *idleBed) {
+		for id := range int64(old) {
+			b.send(id, 0)
+		}
+		b.pass(idleExpiration - 30*time.Second)
+		time.Sleep(30*time.Second - 10*run)
+		b.restart(false)
+		for n := range int64(12) {
+			if n < 10 && !b.knows(0) {
+				b.t.Fatalf("the producer was forgotten %v early", time.Duration(10-n)*run)
+			}
+			b.send(old+n, 0)
+			time.Sleep(run)
+			b.restart(false)
+		}
+		synctest.Wait()
+		if b.knows(0) || !b.knows(old) {
+			b.t.Errorf("the expired producer is known: %t; the recent one: %t", b.knows(0), b.knows(old))
+		}
+	})
+}
+
+// No time passes in these runs. The producer with the id 1<<40 belongs to another process, and may retry at any time.
+func TestProducers_OwnOnesEndWithTheStore(t *testing.T) {
+	forEachIdleBed(t, func(b *idleBed) {
+		if b.store == nil {
+			return
+		}
+		const runs, remote = 40, 1 << 40
+		b.send(remote, 0)
+		for range runs {
+			p := must(b.store.NewProducer(b.t.Context(), oncelog.ProducerOptions{}))
+			must(p.Send(b.t.Context(), "t", message("", "x")))
+			b.restart(false)
+		}
+		if n := b.store.Metrics().Producers; n > runs/2 {
+			b.t.Errorf("%d runs have left %d producers", runs, n)
+		}
+		if offset := b.send(remote, 0); offset != 0 {
+			b.t.Errorf("the retry was stored again at offset %d", offset)
+		}
+		if n := len(valuesOf(b.t, b.store, oncelog.ReadCommitted)); n != runs+1 {
+			b.t.Errorf("%d records, want %d", n, runs+1)
+		}
+	})
+}
