@@ -35,6 +35,11 @@ type Workspace struct {
 	mark   *os.File // locked while the workspace is open
 	trials int
 
+	*hooks // A pointer keeps Workspace comparable.
+}
+
+// hooks has the functions that tests replace.
+type hooks struct {
 	prepareRound func(dir string, bytes int64) error
 }
 
@@ -57,7 +62,7 @@ func OpenWorkspace(dir string) (*Workspace, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &Workspace{dir: dir, mark: mark, prepareRound: PrepareRound}
+	w := &Workspace{dir: dir, mark: mark, hooks: &hooks{prepareRound: PrepareRound}}
 	if err := control(mark, func(fd int) error { return unix.Flock(fd, unix.LOCK_EX|unix.LOCK_NB) }); err != nil {
 		return nil, errors.Join(fmt.Errorf("%w: wait for it, or take another one than %s", ErrInUse, dir), mark.Close())
 	}

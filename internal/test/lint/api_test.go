@@ -192,7 +192,8 @@ func (a *api) entries(pkg string) (list []string) {
 }
 
 // typeEntries lists a type with its fields and methods. An interface is one entry: a new
-// method would break those who implement it.
+// method would break those who implement it. A type that is comparable has an entry for that,
+// because even a private field can break programs that use == or a map key.
 func (a *api) typeEntries(o *types.TypeName, add func(string, ...any)) {
 	name, t := o.Name(), o.Type()
 	switch u := t.Underlying().(type) {
@@ -208,6 +209,9 @@ func (a *api) typeEntries(o *types.TypeName, add func(string, ...any)) {
 		}
 	default:
 		add("type %s %s", name, a.typeOf(u))
+	}
+	if types.Comparable(t) {
+		add("type %s is comparable", name)
 	}
 	values := types.NewMethodSet(t)
 	for m := range types.NewMethodSet(types.NewPointer(t)).Methods() {
