@@ -57,7 +57,7 @@ var (
 // OffsetOf returns one.
 //
 //	Partition   TopicPartition
-//	Offset      int64  // of the next record to read, at least 0
+//	Offset      int64  // of the next record to read, at least 0 except in Groups.Publish
 //	LeaderEpoch int32  // of the last record read; -1 (batch.None): not known
 //	Metadata    string // any text of the application
 //	// ExpireMs is when the offset may be forgotten, in ms since 1970, as old clients send
@@ -86,14 +86,17 @@ type CommitOptions struct {
 //
 // It returns ErrInvalidGroup, ErrUnknownPartition, ErrOffsetsDamaged, and the errors of Store.Append.
 // For an invalid offset, it returns ErrInvalidCommit or ErrMetadataTooLong, which name the partition.
-func (g *Groups) Commit(ctx context.Context, group string, offsets []OffsetCommit, o CommitOptions) error {
+func (g *Groups) Commit(ctx context.Context, group string, commits []OffsetCommit, o CommitOptions) error {
 	if err := hook.CheckDurability(o.Durability); err != nil {
 		return err
 	}
-	if err := g.prepare(ctx, group, offsets); err != nil {
+	if err := g.prepare(ctx, group, commits); err != nil {
 		return err
 	}
-	_, err := g.offsets.Commit(ctx, group, offsets, log.AppendOptions{Durability: o.Durability, NoWait: o.NoWait})
+	if err := offsets.CheckPositions(commits); err != nil {
+		return err
+	}
+	_, err := g.offsets.Commit(ctx, group, commits, log.AppendOptions{Durability: o.Durability, NoWait: o.NoWait})
 	return err
 }
 
@@ -120,6 +123,9 @@ type TransactionalCommit struct {
 // It returns ErrNoTransactionalID, ErrFenced, and the errors of Commit, Transactions().Enlist and
 // Transactions().Verify.
 func (g *Groups) CommitTransactional(ctx context.Context, c TransactionalCommit) error {
+	if err := offsets.CheckPositions(c.Offsets); err != nil {
+		return err
+	}
 	_, err := g.commitTransactional(ctx, c)
 	return err
 }
@@ -154,7 +160,7 @@ func (g *Groups) commitTransactional(ctx context.Context, c TransactionalCommit)
 // OffsetCommitted is the offset that a group has committed for a partition.
 //
 //	Partition   TopicPartition
-//	Offset      int64  // -1: none. 0 is an offset like any other
+//	Offset      int64  // -1: none, as is any negative offset of a Kafka client. 0 is an offset like any other
 //	LeaderEpoch int32  // -1: not known
 //	Metadata    string // that was committed with it
 //	CommitMs    int64  // when, in ms since 1970, or when it was last renewed for a reader; -1 with none
@@ -365,6 +371,9 @@ type published = offsets.Published
 //
 // Unlike Commit it commits the offsets that can be committed, if others cannot. The errors are
 // those of the offsets, in their order, and nil if all are committed. They are those of Commit.
+//
+// Publish is for brokers, so it also stores a negative offset or leader epoch, as Kafka does. Some clients
+// reset a group in this way. Fetch returns such an offset, and a Reader takes it for none.
 func (g *Groups) Publish(ctx context.Context, group string, offsets []OffsetCommit) (Position, []error) {
 	return g.publish(offsets, func(offsets []OffsetCommit) (published, error) {
 		if err := g.prepare(ctx, group, offsets); err != nil {

@@ -3,7 +3,7 @@ package storage
 // OffsetCommit is an offset to commit: the record that a group wants next in a partition.
 type OffsetCommit struct {
 	Partition   TopicPartition
-	Offset      int64  // of the next record to read, at least 0
+	Offset      int64  // of the next record to read, at least 0 except in Groups.Publish
 	LeaderEpoch int32  // of the last record read; -1 (batch.None): not known
 	Metadata    string // any text of the application
 	// ExpireMs is when the offset may be forgotten, in ms since 1970, as old clients send
@@ -18,7 +18,7 @@ type OffsetCommit struct {
 // OffsetCommitted is the offset that a group has committed for a partition.
 type OffsetCommitted struct {
 	Partition   TopicPartition
-	Offset      int64  // -1: none. 0 is an offset like any other
+	Offset      int64  // -1: none, as is any negative offset of a Kafka client. 0 is an offset like any other
 	LeaderEpoch int32  // -1: not known
 	Metadata    string // that was committed with it
 	CommitMs    int64  // when, in ms since 1970, or when it was last renewed for a reader; -1 with none

@@ -142,7 +142,7 @@ func (c *Coordinator) checkRoom(ctx context.Context, r room, by *Commit, o *once
 		return err
 	case len(o.Metadata) > max(len(before[0].Metadata), metadataFree):
 		return r.forNew
-	case before[0].Offset < 0 && r.forGrowth != nil:
+	case before[0].CommitMs < 0 && r.forGrowth != nil: // A stored offset may be negative.
 		return r.forGrowth
 	case by.Transactional:
 		return r.forPending

@@ -30,16 +30,27 @@ func (s *Store) ExpiryAfter(ms int64) int64 {
 	return now + min(ms, math.MaxInt64-now)
 }
 
+// CheckPositions returns a *CommitError for an offset below 0, or a leader epoch below -1. In a program that uses the
+// library, these are mistakes that would lose the position of its group. The store takes them as Kafka does, because
+// Kafka's clients reset a group by committing -1 or -2.
+func CheckPositions(commits []Commit) error {
+	for i := range commits {
+		switch c := &commits[i]; {
+		case c.Offset < 0:
+			return &CommitError{Partition: c.Partition, Reason: fmt.Sprintf("offset %d is below 0", c.Offset), Err: ErrInvalidCommit}
+		case c.LeaderEpoch < batch.None:
+			return &CommitError{Partition: c.Partition, Reason: fmt.Sprintf("leader epoch %d is below -1", c.LeaderEpoch), Err: ErrInvalidCommit}
+		}
+	}
+	return nil
+}
+
 // Check returns a *CommitError if an offset cannot be committed.
 func (s *Store) Check(c *Commit) error {
 	bad := func(err error, format string, args ...any) error {
 		return &CommitError{Partition: c.Partition, Reason: fmt.Sprintf(format, args...), Err: err}
 	}
 	switch {
-	case c.Offset < 0:
-		return bad(ErrInvalidCommit, "offset %d is below 0", c.Offset)
-	case c.LeaderEpoch < batch.None:
-		return bad(ErrInvalidCommit, "leader epoch %d is below -1", c.LeaderEpoch)
 	case c.Partition.Topic == "" || len(c.Partition.Topic) > topic.NameBytesMax || c.Partition.Index < 0:
 		return bad(ErrInvalidCommit, "there can be no such partition")
 	case c.ExpireMs < 0:

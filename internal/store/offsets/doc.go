@@ -23,7 +23,8 @@
 //
 // Of two offsets, the one whose record has the larger log offset wins: an offset that is
 // committed without a transaction, after one in a transaction, stays when that commits. An
-// offset that was never committed is -1, never 0.
+// offset that was never committed is -1, never 0. A negative offset is stored, kept and returned like
+// any other, and readers take it for none.
 //
 // An offset at or above the high watermark is not returned, because it may still be lost. It
 // counts where ignoring it would do harm: a request for stable offsets returns ErrUnstable for

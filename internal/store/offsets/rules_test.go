@@ -244,8 +244,6 @@ func TestCheck(t *testing.T) {
 		c    Commit
 		want error
 	}{
-		"negative":           {at(0, -1), ErrInvalidCommit},
-		"leader epoch":       {Commit{Partition: part(0), LeaderEpoch: -2}, ErrInvalidCommit},
 		"no topic":           {Commit{}, ErrInvalidCommit},
 		"long topic":         {Commit{Partition: topic.Partition{Topic: long(250)}}, ErrInvalidCommit},
 		"negative partition": {at(-1, 1), ErrInvalidCommit},

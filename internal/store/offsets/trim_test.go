@@ -2,6 +2,8 @@ package offsets
 
 import (
 	"fmt"
+	"math"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -44,6 +46,36 @@ func TestTrimWithinLimits(t *testing.T) {
 				t.Errorf("%d offsets are committed, the first %+v", len(all), all[0])
 			}
 		})
+	}
+}
+
+// TestTrim_NegativeOffsets: they stay through pruning and a restart, and expire like others.
+func TestTrim_NegativeOffsets(t *testing.T) {
+	b := newBed(t, 1, log.Options{})
+	b.o.StateRecords = 1
+	b.o.Retention = time.Hour
+	b.s = b.store()
+	want := []int64{-1, -2, math.MinInt64}
+	b.commit("reset", at(0, want[0]), at(1, want[1]))
+	b.stage("reset", 7, at(2, want[2]))
+	b.end("reset", 7, true)
+	for i := range int64(100) {
+		b.commit("busy", at(0, i))
+	}
+	if err := b.s.Trim(ctx); err != nil || b.logs[0].Frontiers().LogStart < 4 {
+		t.Fatalf("the log has %+v after pruning: %v", b.logs[0].Frontiers(), err)
+	}
+	b.reopen(0)
+	var got []int64
+	for _, c := range must(b.s.FetchAll(ctx, nil, "reset", FetchOptions{})) {
+		got = append(got, c.Offset)
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("the offsets are %d, want %d", got, want)
+	}
+	b.pass(2 * time.Hour)
+	if n := must(b.s.Expire(ctx, ExpireOptions{})); n != len(want)+1 {
+		t.Errorf("%d offsets expire, want those of both groups", n)
 	}
 }
 

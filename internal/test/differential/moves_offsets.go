@@ -65,7 +65,7 @@ func recreateTopic(g *gen) {
 
 func (g *gen) offsets(byID bool) []any {
 	return g.offsetTopics(byID, func(_ string, i int) any {
-		return object{"Partition": i, "Offset": g.odd(g.IntN(100), 0, 0, 0, 1<<31, 1<<62, -1), "LeaderEpoch": g.one(-1, 0, 7),
+		return object{"Partition": i, "Offset": g.odd(g.IntN(100), 0, 0, 0, 1<<31, 1<<62, -1, -2), "LeaderEpoch": g.one(-1, 0, 7),
 			"Metadata": g.odd(g.one(nil, "", "note"), "é", "é", strings.Repeat("m", 4097))}
 	})
 }

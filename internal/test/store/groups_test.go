@@ -1,8 +1,10 @@
 package store
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -131,6 +133,7 @@ func TestGroups_InvalidCommit(t *testing.T) {
 		{"g", oncelog.OffsetOf(none, 1), oncelog.ErrUnknownPartition},
 		{"g", long, oncelog.ErrMetadataTooLong},
 		{"g", oncelog.OffsetOf(tp, -1), oncelog.ErrInvalidCommit},
+		{"g", oncelog.OffsetCommit{Partition: tp, LeaderEpoch: -2}, oncelog.ErrInvalidCommit},
 		{strings.Repeat("g", 1<<15), oncelog.OffsetOf(tp, 1), oncelog.ErrInvalidGroup},
 	} {
 		err := s.Groups().Commit(t.Context(), c.group, []oncelog.OffsetCommit{oncelog.OffsetOf(tp, 3), c.bad}, oncelog.CommitOptions{})
@@ -138,6 +141,50 @@ func TestGroups_InvalidCommit(t *testing.T) {
 			t.Errorf("got %v, want %v", err, c.want)
 		}
 		wantCommitted(t, s, "g", tp, -1)
+	}
+}
+
+// TestGroups_NegativeOffsetOfClient: it replaces the group's offset, and readers and pipelines start as without one.
+func TestGroups_NegativeOffsetOfClient(t *testing.T) {
+	for _, offset := range []int64{-1, -2, math.MinInt64} {
+		s, tp := newStore(t, 1, oncelog.Options{}), partition(0)
+		mustAppend(t, s, tp, "a", "b", "c")
+		for _, next := range []int64{2, offset} {
+			at, errs := s.Groups().Publish(t.Context(), "g", []oncelog.OffsetCommit{oncelog.OffsetOf(tp, next)})
+			if errs == nil {
+				errs = s.Await(t.Context(), []oncelog.Position{at}, oncelog.DurabilityDefault)
+			}
+			if errs != nil {
+				t.Fatalf("offset %d: %v", next, errs)
+			}
+		}
+		wantCommitted(t, s, "g", tp, offset)
+		r := newReader(t, s, oncelog.ReaderOptions{Topic: "t", Group: "g", Start: oncelog.AtOffset(1)})
+		wantRecords(t, r, "0:1=b", "0:2=c")
+		if err := r.ToCommitted(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		wantRecords(t, r, "0:1=b", "0:2=c")
+
+		seen := ""
+		err := s.RunPipeline(t.Context(), oncelog.PipelineOptions{Group: "g", Topic: "t", StopAtEnd: true},
+			func(_ context.Context, r *oncelog.Record, _ *oncelog.Output) error {
+				seen += string(r.Value)
+				return nil
+			})
+		if err != nil || seen != "abc" {
+			t.Errorf("offset %d: the pipeline reads %q, %v; want all records", offset, seen, err)
+		}
+		wantCommitted(t, s, "g", tp, 3)
+
+		commit := oncelog.TransactionalCommit{Group: "g", TransactionalID: "id", Offsets: []oncelog.OffsetCommit{oncelog.OffsetOf(tp, offset)}}
+		if commit.Producer, err = s.Transactions().InitProducerID(t.Context(), "id", txn.InitOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		if err := s.Groups().CommitTransactional(t.Context(), commit); !errors.Is(err, oncelog.ErrInvalidCommit) {
+			t.Errorf("CommitTransactional of offset %d: %v, want ErrInvalidCommit", offset, err)
+		}
+		wantCommitted(t, s, "g", tp, 3)
 	}
 }
 
