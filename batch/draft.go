@@ -49,7 +49,7 @@ func (r *Rules) Measure(d *Draft, h *Header) bool {
 	for i := range d.Records {
 		record := &d.Records[i]
 		at := record.Timestamp
-		if at < low || at > high || base < 0 {
+		if at < low || at > high || at|base < 0 {
 			if at < None || r.refusesTime(at, base, at-base) {
 				return false
 			}

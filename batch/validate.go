@@ -18,8 +18,11 @@ const DefaultSizeMax = 1<<20 + OverheadSize
 //   - a producer id without an epoch, a transactional batch without a producer
 //     id, records whose offset deltas are not 0, 1, 2 …, in a compressed batch
 //     a record whose length is wrong (ErrInvalidRecord)
-//   - timestamps below −1 or too large for 64 bits (ErrInvalidTimestamp)
+//   - timestamps whose sum of base and delta overflows 64 bits (ErrInvalidTimestamp)
 //   - records that decompress to more than DecompressedMax
+//
+// As in Kafka, a timestamp before 1970 is valid unless BeforeMax refuses it, although a Builder
+// writes none. It counts as None for the greatest timestamp, and so for indexes and ages.
 //
 // For a payload that its codec cannot read, and for a codec that does not exist, Kafka
 // returns an unknown server error (−1). Validate returns ErrCorrupt and
@@ -240,7 +243,7 @@ func (w *walker) otherOffset(r *Rules, h *Header) {
 
 // window returns the range of timestamps that are valid without a further check.
 func (r *Rules) window() (low, high int64) {
-	low, high = 0, math.MaxInt64
+	low, high = max(r.Now, 0)-math.MaxInt64, math.MaxInt64 // Kafka refuses a timestamp whose age overflows.
 	if r.BeforeMax > 0 && r.Now > math.MinInt64+r.BeforeMax {
 		low = max(low, r.Now-r.BeforeMax)
 	}

@@ -188,8 +188,7 @@ func TestValidateTimestamps(t *testing.T) {
 	}
 	// Timestamps that a Builder does not write.
 	for name, c := range map[string]struct{ base, delta int64 }{
-		"below -1":            {0, -2},
-		"base below -1":       {-5, 0},
+		"age overflows":       {math.MinInt64, 0},
 		"overflow":            {math.MaxInt64, 1},
 		"overflow downwards":  {-1, math.MinInt64},
 		"overflow to a value": {math.MinInt64, math.MinInt64},

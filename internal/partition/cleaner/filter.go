@@ -3,7 +3,6 @@ package cleaner
 import (
 	"cmp"
 	"encoding/binary"
-	"math"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/log/storage"
@@ -178,7 +177,7 @@ type selection struct {
 // unpack begins to read a batch. The selection has the bytes of all its records, and counts none.
 func (f *filter) unpack(b batch.Batch) (selection, error) {
 	err := f.records.reset(b)
-	return selection{body: f.records.body, used: &f.records.unpacked, spare: &f.second, maxTimestamp: math.MinInt64}, err
+	return selection{body: f.records.body, used: &f.records.unpacked, spare: &f.second, maxTimestamp: batch.None}, err
 }
 
 // beginCopy returns the header of b in the spare buffer, with room for n bytes behind it.

@@ -24,7 +24,8 @@ var (
 	brokers  = set("NodeID", "Leader", "ControllerID", "Replicas", "ISR")
 	// always are compared even if they have their default value.
 	always = set("ErrorCode", "BaseOffset", "HighWatermark", "LastStableOffset", "LogStartOffset", "Offset", "ProducerID", "ProducerEpoch",
-		"LowWatermark", "State", "Generation", "MemberEpoch", "LastSequence", "CurrentTxnStartOffset", "Partition", "CoordinatorEpoch")
+		"LowWatermark", "State", "Generation", "MemberEpoch", "LastSequence", "CurrentTxnStartOffset", "Partition", "CoordinatorEpoch",
+		"RelativeOffset")
 	// order lists the fields by which the elements of a list are sorted.
 	order = []string{"Topic", "Name", "Group", "GroupID", "TransactionalID", "InstanceID", "Partition", "ProducerID", "FirstOffset", "MemberID", "TopicID", "ErrorCode"}
 	// positional are the APIs whose results belong to the elements of the request by position.

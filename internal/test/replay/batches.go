@@ -52,6 +52,7 @@ func (n *names) batches(list []any) (all []byte, err error) {
 // Positions in a batch.
 const (
 	posLength, posMagic, posCRC, posAttributes, posProducer, posEpoch, posSequence = 8, 16, 17, 21, 43, 51, 53
+	posBaseTime, posMaxTime                                                        = 27, 35
 	headerBytes                                                                    = 61
 )
 
@@ -74,6 +75,11 @@ func (s *spec) build() (batch.Batch, error) {
 		Producer:     batch.Producer{ID: s.number("producer", -1), Epoch: int16(s.number("epoch", -1))},
 		BaseSequence: int32(s.number("sequence", -1)), LeaderEpoch: batch.None, Transactional: s.flag("transactional"), Codec: codecs[s.text("codec")],
 	})
+	// A Builder refuses times before 1970, so the records get later ones, and the header moves them back.
+	shift := int64(0)
+	if earliest := min(first, first+(count-1)*step); earliest < batch.None {
+		shift = -earliest
+	}
 	for i := range count {
 		var key []byte
 		if k := s.text("key"); k != "" {
@@ -83,12 +89,14 @@ func (s *spec) build() (batch.Batch, error) {
 		if n := s.number("valueBytes", 0); n > 0 {
 			value = make([]byte, n)
 		}
-		w.Add(first+i*step, key, value)
+		w.Add(first+i*step+shift, key, value)
 	}
 	b, err := w.Finish()
 	if err != nil {
 		return nil, err
 	}
+	binary.BigEndian.PutUint64(b[posBaseTime:], uint64(first))
+	binary.BigEndian.PutUint64(b[posMaxTime:], uint64(batch.Batch(b).MaxTimestamp()-shift))
 	// Set these fields as described, even to combinations that no producer sends.
 	binary.BigEndian.PutUint64(b[posProducer:], uint64(s.number("producer", -1)))
 	binary.BigEndian.PutUint16(b[posEpoch:], uint16(s.number("epoch", -1)))

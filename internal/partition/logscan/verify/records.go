@@ -29,8 +29,6 @@ func (c *recordCheck) check(v *verifier, b batch.Batch, at position) {
 		warn("producer id %d without an epoch", h.Producer.ID)
 	case h.Producer.ID >= 0 && h.BaseSequence < 0 && !h.IsControl() && v.src.Partition.Topic != topic.ConsumerOffsets && v.src.Partition.Topic != topic.ShareGroupState:
 		warn("producer id %d without a sequence", h.Producer.ID)
-	case h.BaseTimestamp < batch.None && !h.HasDeleteHorizon():
-		warn("base timestamp %d", h.BaseTimestamp)
 	}
 	compacted := int64(h.RecordCount) <= int64(h.LastOffsetDelta)
 	most, odd := int64(batch.None), ""
@@ -59,7 +57,7 @@ func (c *recordCheck) check(v *verifier, b batch.Batch, at position) {
 		warn("%v; consumers stop here", err)
 	case odd != "":
 		warn("%s", odd)
-	case n > 0 && most != h.MaxTimestamp:
+	case n > 0 && most != max(h.MaxTimestamp, batch.None): // Cleaners up to 0.9.0 write a time before 1970 there.
 		warn("the header says that the greatest timestamp is %d, it is %d", h.MaxTimestamp, most)
 	}
 }
