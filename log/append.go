@@ -368,7 +368,8 @@ func (l *Log) answerUnstoredLocked(a *Appended, r *request, verdict producerstat
 // its marker, if it has one, and data the result of storeLocked. seen is the steady time, if it has a producer.
 func (l *Log) applyLocked(h *batch.Header, m *batch.Marker, data []byte, seen int64) error {
 	s := l.active
-	if err := s.Index(segment.Entry{LastOffset: h.LastOffset(), MaxTimestamp: h.MaxTimestamp, Size: h.Size}); err != nil {
+	entry := segment.Entry{LastOffset: h.LastOffset(), MaxTimestamp: segment.TimeForIndex(h.RecordCount, h.MaxTimestamp), Size: h.Size}
+	if err := s.Index(entry); err != nil {
 		return err
 	}
 	if h.Producer.ID >= 0 {

@@ -262,7 +262,7 @@ func (p *planner) Batch(b batch.Batch, pos int64) (int64, error) {
 			return 0, err
 		}
 	}
-	return next, w.Indexer.Add(next-1, b.MaxTimestamp(), pos, len(b))
+	return next, w.Indexer.Add(next-1, segment.TimeForIndex(b.RecordCount(), b.MaxTimestamp()), pos, len(b))
 }
 
 // Damage implements Visitor.

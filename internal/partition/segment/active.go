@@ -276,7 +276,7 @@ func (s *Segment) Datasync() error { return s.active.file.Datasync() }
 // Entry has the properties of a written batch that the indexes need.
 type Entry struct {
 	LastOffset   int64
-	MaxTimestamp int64
+	MaxTimestamp int64 // see TimeForIndex
 	Size         int
 }
 

@@ -67,7 +67,7 @@ func (c *Cleaned) Next() int64 { return c.next }
 
 // Append adds a batch. Errors: ErrNoSpace, also if the device is nearly full; those of the file.
 func (c *Cleaned) Append(b batch.Batch) error {
-	if err := c.indexer.Add(b.LastOffset(), b.MaxTimestamp(), c.size, len(b)); err != nil {
+	if err := c.indexer.Add(b.LastOffset(), timeOf(b), c.size, len(b)); err != nil {
 		return err
 	}
 	c.next = b.NextOffset()

@@ -17,6 +17,21 @@ type Indexer struct {
 	since    int64 // number of bytes since the last entry
 }
 
+// TimeForIndex returns the timestamp with which a batch counts for the time index, given the fields of its header.
+//
+// A batch without records counts as having none. Erasure, compaction and repair leave a timestamp in such a header,
+// by which its producer expires. Kafka's DumpLogSegments looks for the timestamp of an entry in the records, and would
+// report a mismatch. Kafka itself and releases up to 0.9.0 write entries for such batches, so those are valid too.
+func TimeForIndex(records int32, maxTimestamp int64) int64 {
+	if records == 0 {
+		return batch.None
+	}
+	return maxTimestamp
+}
+
+// timeOf is TimeForIndex for a batch, of which it needs only the header.
+func timeOf(b batch.Batch) int64 { return TimeForIndex(b.RecordCount(), b.MaxTimestamp()) }
+
 // NewIndexer returns an Indexer that continues the two indexes. Its byte count starts at
 // 0, as in Kafka when a log is opened.
 func NewIndexer(base int64, offsets *index.Offset, times *index.Time, interval int64) *Indexer {
@@ -33,7 +48,7 @@ func (x *Indexer) changesTimes(maxTimestamp, pos int64) bool {
 	return pos == 0 || maxTimestamp > x.Times.Max.Timestamp || x.since > x.interval
 }
 
-// Add adds a batch of size bytes at pos.
+// Add adds a batch of size bytes at pos. maxTimestamp is its TimeForIndex.
 func (x *Indexer) Add(lastOffset, maxTimestamp, pos int64, size int) error {
 	if pos == 0 {
 		x.Times.First = maxTimestamp

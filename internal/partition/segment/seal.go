@@ -341,8 +341,8 @@ func (x *Indexer) recount(r vfs.File, from, size int64) error {
 	defer s.Close()
 	for s.Next() {
 		b := s.Batch()
-		if b.MaxTimestamp() > x.Times.Max.Timestamp {
-			x.Times.Max = index.TimeEntry{Timestamp: b.MaxTimestamp(), Offset: b.LastOffset()}
+		if t := timeOf(b); t > x.Times.Max.Timestamp {
+			x.Times.Max = index.TimeEntry{Timestamp: t, Offset: b.LastOffset()}
 		}
 	}
 	if s.Err() != nil {

@@ -378,7 +378,7 @@ func rebuild(r vfs.File, base, size int64, interval int) (*index.Offset, *index.
 			sequence.Skip(b)
 			continue
 		}
-		if err := x.Add(b.LastOffset(), b.MaxTimestamp(), s.Pos(), len(b)); err != nil {
+		if err := x.Add(b.LastOffset(), timeOf(b), s.Pos(), len(b)); err != nil {
 			return nil, nil, err
 		}
 	}

@@ -18,11 +18,7 @@ import (
 func CheckTimes(r vfs.File, size int64, offsets *index.Offset, times *index.Time) error {
 	last, ok := times.Last()
 	if !ok {
-		first, err := FirstTimestamp(r, size)
-		if err == nil && first >= 0 {
-			err = &index.FormatError{Reason: fmt.Sprintf("no entry in the time index, the first batch is of %d", first)}
-		}
-		return err
+		return checkLastTimes(r, min(size, batch.HeaderSize), 0, batch.None) // only the first batch
 	}
 	_, err := checkTime(r, size, offsets.Lookup(last.Offset).Pos, last)
 	return err
@@ -41,7 +37,7 @@ func checkLastTimes(r vfs.File, size, pos, greatest int64) error {
 		if err != nil {
 			return nil // the reader of that batch reports the damage
 		}
-		if t := batch.Batch(head[:]).MaxTimestamp(); t > greatest {
+		if t := timeOf(head[:]); t > greatest {
 			return &index.FormatError{Reason: fmt.Sprintf("the time index ends at %d, and the batch at byte %d is of %d", greatest, pos, t)}
 		}
 		pos += n

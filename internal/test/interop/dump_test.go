@@ -37,7 +37,7 @@ var (
 )
 
 // The tool looks for the timestamp of an index entry in the records of its batch. So it reports an
-// entry for a batch that a cleaner emptied, also one that Kafka wrote.
+// entry for a batch that a cleaner emptied. Kafka's cleaner writes such entries.
 var (
 	mismatchesPattern = regexp.MustCompile(`^Found timestamp mismatch in `)
 	emptiedPattern    = regexp.MustCompile(`^  Index timestamp: \d+, log timestamp: -1$`)

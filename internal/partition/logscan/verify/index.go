@@ -26,7 +26,7 @@ type indexCheck struct {
 	times    *index.Time // nil: unknown
 	timeNext int
 	loose    [2]int          // number of entries in these two indexes that only Kafka before 4.1 writes
-	max      index.TimeEntry // greatest timestamp so far
+	max      index.TimeEntry // greatest timestamp of the records so far
 
 	txns    *index.Txn
 	txnNext int
@@ -169,10 +169,10 @@ func (x *indexCheck) wrongOffset(e index.OffsetEntry, why string) {
 
 // time checks the entries of the time index for a batch. An entry has the greatest timestamp so
 // far and the last offset of the first batch with it. Before Kafka 4.1 it may be the offset of
-// the record.
+// the record. A batch without records may have an entry, but needs none; see segment.TimeForIndex.
 func (x *indexCheck) time(b batch.Batch) {
 	raised := b.MaxTimestamp() > x.max.Timestamp
-	if raised {
+	if segment.TimeForIndex(b.RecordCount(), b.MaxTimestamp()) > x.max.Timestamp {
 		x.max = index.TimeEntry{Timestamp: b.MaxTimestamp(), Offset: b.LastOffset()}
 	}
 	for x.times != nil && x.timeNext < x.times.Len() {
@@ -227,7 +227,7 @@ func (x *indexCheck) finish(end int64) {
 	// that ends exactly at the recovery point may not be sealed yet, and recovery reads it again.
 	finished := (x.v.src.Clean || !x.last && end < x.v.point) && x.v.follow.broken == 0
 	last, _ := x.times.Last()
-	if finished && x.max.Timestamp >= 0 && (x.times.Len() == 0 || last.Timestamp != x.max.Timestamp) {
+	if finished && x.max.Timestamp >= 0 && (x.times.Len() == 0 || last.Timestamp < x.max.Timestamp) {
 		x.reportf(segment.KindTimeIndex, storage.FindingTimeIndex, storage.SeverityDamage, int64(x.times.Len())*index.TimeEntrySize, x.max.Offset,
 			"the greatest timestamp of the segment, %d at offset %d, is not the last entry", x.max.Timestamp, x.max.Offset)
 	}

@@ -140,7 +140,7 @@ func (c *snapshotCheck) onlyMarkersLeft(s, e *producerstate.Info) bool {
 }
 
 // explained reports whether a difference can be due to batches before the start of the replay,
-// or to a producer that expired and returned.
+// to a producer that expired and returned, or to erasure.
 func (c *snapshotCheck) explained(s, e *producerstate.Info) bool {
 	equal := *e
 	if s.CoordinatorEpoch == -1 || e.CoordinatorEpoch == -1 && !c.r.complete {
@@ -151,6 +151,10 @@ func (c *snapshotCheck) explained(s, e *producerstate.Info) bool {
 	}
 	if c.onlyMarkersLeft(s, e) {
 		equal.Batches, equal.LastOffset, equal.LastSequence, equal.OffsetDelta = s.Batches, s.LastOffset, s.LastSequence, s.OffsetDelta
+	}
+	isErasedInPart := s.Batches > 0 && s.LastOffset-int64(s.OffsetDelta) < c.v.report.LogStart
+	if isErasedInPart && e.LastTimestamp < s.LastTimestamp { // An erased record had the greatest timestamp of the batch.
+		equal.LastTimestamp = s.LastTimestamp
 	}
 	return equal == *s
 }
