@@ -150,6 +150,7 @@ func (s *compaction) appendPart(t *testing.T, round int) {
 	o := options()
 	o.SegmentBytes, o.Durability, o.MetadataDir, o.Kafka = 4096, oncelog.DurabilityOS, filepath.Join(s.dir, "meta"), &oncelog.KafkaOptions{DefaultsComplete: true}
 	o.Manual = true
+	o.Compaction.Disabled = true // Otherwise Close would clean the copies for which it is Kafka's turn.
 	store := open(t, s.data, o)
 	defer closeStore(t, store)
 	parts := make([][]batch.Batch, len(s.generators))
