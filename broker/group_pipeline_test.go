@@ -48,6 +48,9 @@ func TestGroup_WithRunningPipeline(t *testing.T) {
 		len(assignment.Topics) != 1 || !slices.Equal(assignment.Topics[0].Partitions, []int32{0, 1}) {
 		t.Errorf("the group is %+v, with the assignment %+v", described, assignment)
 	}
+	if slices.ContainsFunc(described.Members, func(m kmsg.DescribeGroupsResponseGroupMember) bool { return m.ClientHost == "" }) {
+		t.Errorf("a member of %+v has no host, so Kafka's tool prints a column less", described.Members)
+	}
 	if status := b.Groups(); len(status) != 1 || status[0].Members != 1 || len(b.Members("billing")) != 1 || len(b.Assigned("billing")) != 2 {
 		t.Errorf("the status is %+v, with the members %+v", status, b.Members("billing"))
 	}

@@ -17,6 +17,9 @@ import (
 // pipelineName is the client id of that member, and the name of its assignor.
 const pipelineName = "oncelog-pipeline"
 
+// pipelineHost is its host, in Kafka's form. Without one, the rows of Kafka's tools would lack a column.
+const pipelineHost = "/127.0.0.1"
+
 const pipelineRuns = "a pipeline in the broker's process uses the group; stop it first, or use another group"
 
 // The refusals have the codes of Kafka for a group whose members use another protocol.
@@ -56,7 +59,7 @@ func (c *Coordinator) pipelineMember(group string) (Member, bool) {
 	if inputs == nil {
 		return Member{}, false
 	}
-	m := Member{ID: pipelineName, ClientID: pipelineName, AssignedKnown: true}
+	m := Member{ID: pipelineName, ClientID: pipelineName, Host: pipelineHost, AssignedKnown: true}
 	for _, name := range inputs {
 		t, _ := c.store.Topic(name) // A deleted input has no partitions, and ends the pipeline.
 		for _, index := range t.Partitions {
@@ -79,7 +82,8 @@ func describePipeline(m Member) membership.Description {
 		last.Partitions = append(last.Partitions, tp.Index)
 	}
 	member := membership.MemberDescription{
-		ID: m.ID, ClientID: m.ClientID, Classic: true, Metadata: subscription.AppendTo(nil), Assignment: assignment.AppendTo(nil),
+		ID: m.ID, ClientID: m.ClientID, ClientHost: m.Host, Classic: true,
+		Metadata: subscription.AppendTo(nil), Assignment: assignment.AppendTo(nil),
 	}
 	return membership.Description{
 		State: membership.Stable, ProtocolType: "consumer", Protocol: pipelineName, Members: []membership.MemberDescription{member},
