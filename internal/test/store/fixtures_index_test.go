@@ -64,7 +64,7 @@ func readTimes(t testing.TB, path string, base int64) (all []index.TimeEntry) {
 // ruleIndexes returns the index entries of a segment that one run of a broker wrote, by Kafka's
 // rule. There is an entry for a batch if more than the interval was appended since the last
 // entry. With each such entry and at the end, the greatest timestamp is added if it has
-// increased.
+// increased. Unlike in Kafka, the timestamp of a batch without records does not count.
 func (s *segmentFile) ruleIndexes(interval int64) (offsets []index.OffsetEntry, times []index.TimeEntry) {
 	since := int64(0)
 	latest, entered := index.TimeEntry{Timestamp: -1, Offset: s.base}, int64(-1)
@@ -74,7 +74,7 @@ func (s *segmentFile) ruleIndexes(interval int64) (offsets []index.OffsetEntry, 
 		}
 	}
 	for _, b := range s.batches {
-		if b.MaxTimestamp() > latest.Timestamp {
+		if b.RecordCount() > 0 && b.MaxTimestamp() > latest.Timestamp {
 			latest = index.TimeEntry{Timestamp: b.MaxTimestamp(), Offset: b.LastOffset()}
 		}
 		if since > interval {
@@ -89,14 +89,16 @@ func (s *segmentFile) ruleIndexes(interval int64) (offsets []index.OffsetEntry, 
 }
 
 // soundIndexes checks the rules for all indexes: entries lead to batches, in order, and a
-// timestamp is the greatest up to its offset.
+// timestamp is the greatest up to its offset. That of a batch without records counts only for its own entry.
 func (s *segmentFile) soundIndexes(offsets []index.OffsetEntry, times []index.TimeEntry) error {
 	at, greatest := map[index.OffsetEntry]bool{}, map[int64]int64{}
 	latest := int64(-1)
 	for _, b := range s.batches {
 		at[index.OffsetEntry{Offset: b.LastOffset(), Pos: b.pos}] = true
-		latest = max(latest, b.MaxTimestamp())
-		greatest[b.LastOffset()] = latest
+		greatest[b.LastOffset()] = max(latest, b.MaxTimestamp())
+		if b.RecordCount() > 0 {
+			latest = greatest[b.LastOffset()]
+		}
 	}
 	for i, e := range offsets {
 		if !at[e] || i > 0 && (e.Offset <= offsets[i-1].Offset || e.Pos <= offsets[i-1].Pos) {
@@ -108,7 +110,7 @@ func (s *segmentFile) soundIndexes(offsets []index.OffsetEntry, times []index.Ti
 			return fmt.Errorf("time index, entry %d: %+v is not the greatest timestamp up to there, or out of order", i, e)
 		}
 	}
-	if n := len(times); latest >= 0 && (n == 0 || times[n-1].Timestamp != latest) {
+	if n := len(times); latest >= 0 && (n == 0 || times[n-1].Timestamp < latest) {
 		return fmt.Errorf("time index: the greatest timestamp %d is not its last entry", latest)
 	}
 	return nil
@@ -157,8 +159,21 @@ func (p *comparison) indexes(t *testing.T, h *history) {
 		if n := s.restarts(kafkaOffsets, log.DefaultIndexIntervalBytes); kind == "" && h.changed[topic] && n >= 0 && n < h.starts {
 			kind = "index-interval-altered"
 		}
+		if slices.Equal(offsets, kafkaOffsets) && slices.Equal(times, slices.DeleteFunc(slices.Clone(kafkaTimes), s.isOfEmptyBatch)) {
+			kind = "time-of-empty-batch"
+		}
 		p.allowed(t, kind, "index", "segment %d: %v %v, Kafka %v %v", s.base, offsets, times, kafkaOffsets, kafkaTimes)
 	}
+}
+
+// isOfEmptyBatch reports whether an entry of the time index leads to a batch without records.
+func (s *segmentFile) isOfEmptyBatch(e index.TimeEntry) bool {
+	for _, b := range s.batches {
+		if b.LastOffset() == e.Offset {
+			return b.RecordCount() == 0
+		}
+	}
+	return false
 }
 
 // restarts returns how often the writer of an offset index must have reset its count of bytes
