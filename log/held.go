@@ -59,8 +59,8 @@ func (h held) Unseat() error { return h.log.releaseBuffer() }
 // StopAppends does the same as Log.StopAppends.
 func (h held) StopAppends() { _ = h.log.refuseAppends(context.Background()) } // fails with its context only
 
-// Fail disables appends, because the whole store has failed. The next refused append emits the event.
-func (h held) Fail(cause error) { _ = h.log.fail("append to", cause) } // The waiters get the error.
+// Fail disables appends and emits an event, because the whole store has failed.
+func (h held) Fail(cause error) { _ = h.log.failAndReport("append to", cause) } // The waiters get the error.
 
 // SetConfig does the same as Log.SetConfig.
 func (h held) SetConfig(c Config) { h.log.setConfig(c) }

@@ -2,12 +2,10 @@ package catalog
 
 import (
 	"context"
-	"fmt"
 	"sync/atomic"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/work"
-	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -35,14 +33,13 @@ func (w *pathWatch) declare(c *Catalog, anchor *vfs.Anchor) {
 }
 
 func (w *pathWatch) run(c *Catalog, anchor *vfs.Anchor) {
-	if err := w.err(); err != nil { // A change that was under way may have added partitions.
-		c.failAll(err)
-		return
+	if w.err() == nil {
+		if err := anchor.CheckPath(); err != nil {
+			w.taken.Store(&err)
+		}
 	}
-	if err := anchor.CheckPath(); err != nil {
-		w.taken.Store(&err)
+	if err := w.err(); err != nil { // It is repeated, because a change that was under way may add partitions.
 		c.failAll(err)
-		c.failed(topic.Partition{}, "check of the data directory", fmt.Errorf("%w; all records are refused until the store is opened again", err))
 	}
 }
 

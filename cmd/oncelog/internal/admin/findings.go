@@ -59,7 +59,8 @@ func (c *counters) findings() (l findingList) {
 		full += ", and needs " + ui.SizeText(m.MissingBytes) + " more"
 	}
 	l.add(m.Full, finding{levelDown, full, freeSpace + resume, "topics"})
-	if errors.Is(m.JournalErr, vfs.ErrPathTaken) {
+	isHidden := errors.Is(m.JournalErr, vfs.ErrPathTaken) // All partitions have failed then, and none needs a repair.
+	if isHidden {
 		l.add(true, finding{levelDown, "Records are refused: the data directory is hidden or replaced",
 			text.Plain(m.JournalErr) + ". The records so far are in the earlier directory. " +
 				"Stop the broker, put the right directory at this path, and start it again.", ""})
@@ -77,7 +78,7 @@ func (c *counters) findings() (l findingList) {
 		damaged = "The node repairs damage from the other nodes, and 'oncelog cluster status' shows whether it is in sync."
 		unopened = damaged
 	}
-	l.add(m.Refused > 0 || m.Latched > 0, finding{levelWarning,
+	l.add(!isHidden && (m.Refused > 0 || m.Latched > 0), finding{levelWarning,
 		counted(m.Refused, "partition", "partitions") + " cannot be opened, and " +
 			counted(m.Latched, "refuses", "refuse") + " appends after an error",
 		"The broker's log has the reasons. " + unopened, "partitions"})

@@ -56,13 +56,17 @@ func TestHealth_HiddenDirectory(t *testing.T) {
 	b := &bed{T: t, admin: &Admin{}, broker: running}
 	b.admin.Serves(running, "0.0.0.0:9092", false)
 	b.handler = b.admin.routes(Options{Logger: slog.New(slog.DiscardHandler)})
+	b.topic("t", 1, oncelog.CleanupDelete)
 	b.want("/health", http.StatusOK, "ok\n")
 
 	must(t, errors.Join(os.Rename(dir, dir+".old"), os.Mkdir(dir, 0o755)))
-	for end := time.Now().Add(time.Minute); running.Store().Metrics().JournalErr == nil && time.Now().Before(end); {
+	for end := time.Now().Add(time.Minute); running.Store().Metrics().Latched == 0 && time.Now().Before(end); {
 		time.Sleep(10 * time.Millisecond)
 	}
-	b.want("/health", http.StatusServiceUnavailable, "the data directory is hidden or replaced", dir)
+	page := b.want("/health", http.StatusServiceUnavailable, "the data directory is hidden or replaced", dir)
+	if strings.Contains(page, "oncelog repair") {
+		t.Errorf("/health advises a repair: %s", page)
+	}
 	b.want("/metrics", http.StatusOK, "oncelog_appends_refused 1")
 }
 
