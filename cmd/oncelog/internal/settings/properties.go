@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/basics/text"
 )
 
@@ -61,7 +62,7 @@ const fileBytesMax = 16 << 20
 func ReadFile(name string) ([]byte, error) {
 	f, err := os.Open(name)
 	if err != nil {
-		return nil, err
+		return nil, ui.WithAccessAdvice(err) // The problems of a configuration keep only the text.
 	}
 	defer f.Close()
 	content, err := io.ReadAll(io.LimitReader(f, fileBytesMax+1))

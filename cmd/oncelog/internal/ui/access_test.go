@@ -16,7 +16,7 @@ func TestAccessAdvice_ByUserAndCause(t *testing.T) {
 		user      int
 		want      string
 	}{
-		"container":         {ofFile(syscall.EACCES), false, 65532, "'chown -R 65532:100 DIR'"},
+		"container":         {ofFile(syscall.EACCES), false, 65532, "'chown -R 65532:100 PATH'"},
 		"unreadable":        {Unreadable("/data", ofFile(syscall.EACCES)), false, 65532, "user 65532"},
 		"service":           {ofFile(syscall.EACCES), true, 61234, "sandbox"},
 		"read-only service": {ofFile(syscall.EROFS), true, 61234, "sandbox"},
@@ -29,5 +29,13 @@ func TestAccessAdvice_ByUserAndCause(t *testing.T) {
 		if (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
+	}
+}
+
+func TestWithAccessAdvice_AddsItOnce(t *testing.T) {
+	t.Setenv("STATE_DIRECTORY", "/var/lib/oncelog")
+	err := WithAccessAdvice(WithAccessAdvice(&fs.PathError{Op: "open", Path: "key", Err: syscall.EACCES}))
+	if strings.Count(err.Error(), "sandbox") != 1 {
+		t.Errorf("got %v", err)
 	}
 }
