@@ -44,6 +44,11 @@ from_pypi() {
 	pip install --quiet --disable-pip-version-check --root-user-action ignore --no-compile --upgrade --target "$home" "$1"
 }
 
+# promtool_package prints the package that has promtool. It has been one of its own since Debian 13.
+promtool_package() {
+	if [[ -n $(apt-cache show promtool 2>/dev/null) ]]; then echo promtool; else echo prometheus; fi
+}
+
 if [[ ! -x $home/bin/$program ]]; then
 	case $program in
 	actionlint) from_conda actionlint=1.7 ;;
@@ -51,7 +56,7 @@ if [[ ! -x $home/bin/$program ]]; then
 	docker-compose) from_conda docker-compose=5 ;;
 	goreleaser) from_conda goreleaser=2 ;;
 	kubernetes-validate) from_pypi 'kubernetes-validate==1.37.*' ;;
-	promtool) from_debian prometheus ;;
+	promtool) from_debian "$(promtool_package)" ;;
 	ruff) from_conda ruff=0.16 ;;
 	shellcheck) from_conda shellcheck=0.11 ;;
 	weed) from_conda seaweedfs=4.18 ;;

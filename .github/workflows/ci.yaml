@@ -18,5 +18,7 @@ jobs:
         with:
           go-version: 1.26.x
       - uses: mamba-org/setup-micromamba@v2
+      # Ubuntu forbids the user namespaces that Chromium's sandbox needs.
+      - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run
         shell: bash -el {0}
