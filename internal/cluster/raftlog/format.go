@@ -8,8 +8,8 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/crc32c"
 )
 
-// This file has the format of the files oncelog.raft/<n>.raft, and end.go has that of oncelog.raft/end. Numbers are
-// big-endian and unsigned, and blocks have 4,096 bytes.
+// This file has the format of the files oncelog.raft/<n>.raft, and end.go has that of oncelog.raft/end. The links
+// to removed segments are described in link.go. Numbers are big-endian and unsigned, and blocks have 4,096 bytes.
 //
 // The files have 1 to 64 MiB, or the size of one larger write. They are reused, so their names do not reflect their
 // order. Up to two more have no header, and wait to be used. One of those may have its space allocated. Only their
