@@ -188,9 +188,9 @@ func figureText(m Metric, v float64) string {
 		return durationText(v * 1e6)
 	case m == unitMilliseconds:
 		return durationText(v * 1e3)
-	case m == MetricOps && v >= 1e6:
+	case (m == MetricOps || m == MetricRecords) && v >= 1e6:
 		return digits(v/1e6) + " M/s"
-	case m == MetricOps && v >= 1e4:
+	case (m == MetricOps || m == MetricRecords) && v >= 1e4:
 		return digits(v/1e3) + " k/s"
 	case m == MetricOps:
 		return digits(v) + "/s"
@@ -243,6 +243,11 @@ func metricText(m Metric) string {
 type goalGroup struct {
 	Title string
 	Rows  []rowView
+}
+
+// HasRatios reports whether a row shows a ratio. The others show their share instead.
+func (g goalGroup) HasRatios() bool {
+	return slices.ContainsFunc(g.Rows, func(r rowView) bool { return r.Ratio != nil && r.Share == nil })
 }
 
 type rowView struct {

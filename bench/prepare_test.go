@@ -1,6 +1,9 @@
 package bench
 
 import (
+	"errors"
+	"io/fs"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -59,5 +62,21 @@ func TestLoad_WarmsWhatItsNextRoundMayWrite(t *testing.T) {
 	}
 	if want := []int64{2000, 10_000}; !slices.Equal(warmed, want) {
 		t.Errorf("warmed %v bytes, want %v", warmed, want)
+	}
+}
+
+// A directory that does not exist shows whether PrepareRound has begun its work.
+func TestPrepareRound_NotWhileProfiling(t *testing.T) {
+	dir := t.TempDir()
+	missing := filepath.Join(dir, "missing")
+	p, err := StartProfiles(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(PrepareRound(missing, 0), p.Stop()); err != nil {
+		t.Errorf("during a profile: %v", err)
+	}
+	if err := PrepareRound(missing, 0); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("after a profile: %v, want %v", err, fs.ErrNotExist)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"runtime/pprof"
 	"runtime/trace"
+	"sync/atomic"
 	"time"
 )
 
@@ -31,6 +32,9 @@ const (
 // traceMax is the largest duration of the execution trace, which grows by megabytes per
 // second.
 const traceMax = 10 * time.Second
+
+// isProfiling is set from StartProfiles to Stop. A process records one profile at a time.
+var isProfiling atomic.Bool
 
 // Profiles records all profiles of the process. Recording costs time: ignore figures that
 // were measured meanwhile. Profiles is not safe for concurrent use.
@@ -72,6 +76,7 @@ func StartProfiles(dir string) (*Profiles, error) {
 	runtime.SetMutexProfileFraction(mutexFraction)
 	runtime.SetBlockProfileRate(int(blockRate))
 	p.traceStop = time.AfterFunc(traceMax, trace.Stop)
+	isProfiling.Store(true)
 	return p, nil
 }
 
@@ -81,6 +86,7 @@ func (p *Profiles) file(name string) (*os.File, error) {
 
 // Stop stops recording and writes the remaining profiles.
 func (p *Profiles) Stop() error {
+	isProfiling.Store(false)
 	pprof.StopCPUProfile()
 	p.traceStop.Stop()
 	trace.Stop() // does nothing if the trace has already stopped

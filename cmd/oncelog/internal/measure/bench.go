@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime/pprof"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -154,7 +155,10 @@ func (r *benchRun) measure(ctx context.Context, cmd *cobra.Command, w *bench.Wor
 			fmt.Fprintf(cmd.ErrOrStderr(), "profiles are in %s; do not use figures measured with them\n", r.profile)
 		}()
 	}
-	return measure(ctx, w)
+	var report *bench.Report
+	// The workloads replace the label where they measure.
+	pprof.Do(ctx, pprof.Labels("stage", "harness"), func(ctx context.Context) { report, err = measure(ctx, w) })
+	return report, err
 }
 
 // prepare sets the options that have no flag.
