@@ -19,9 +19,15 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 )
 
-// Explain adds the broker's messages to an error that has only their error code. Within calls it, so only the
-// errors of other calls need it. It returns nil for nil.
-func (f *Flags) Explain(err error) error { return f.causes.explain(err) }
+// Explain adds the broker's messages to an error that has only their error code, and the remedy to a failed
+// connection or a refusal by ACLs. Within calls it, so only the errors of other calls need it. It returns nil for nil.
+func (f *Flags) Explain(err error) error {
+	err = f.causes.explain(err)
+	if remedy := f.remedy(err); remedy != "" && !strings.Contains(err.Error(), remedy) {
+		return fmt.Errorf("%w\n%s", err, remedy)
+	}
+	return err
+}
 
 // causes has the error messages that brokers have sent to a command, and its failed connections.
 type causes struct {

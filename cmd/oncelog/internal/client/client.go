@@ -7,8 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -35,6 +37,7 @@ type Flags struct {
 	options  []kgo.Opt        // for chosen
 	tls      *tls.Config      // for chosen; nil: none
 
+	connected atomic.Bool // a broker has answered
 	causes    causes
 	observers []Observer
 }
@@ -47,7 +50,7 @@ func (f *Flags) Add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.config, "client-config", "", "file with Kafka's client properties for TLS and passwords")
 	cmd.Flags().StringVar(&f.profile, "profile", "", "`name` of a saved connection; see 'oncelog profile'")
 	ui.CompleteFlag(cmd, "profile", CompleteProfiles)
-	cmd.Flags().DurationVar(&f.Timeout, "timeout", 30*time.Second, "how long the broker may take to answer")
+	cmd.Flags().DurationVar(&f.Timeout, "timeout", defaultTimeout, "how long the broker may take to answer")
 }
 
 func (f *Flags) choice() choice {
@@ -72,11 +75,49 @@ func (f *Flags) Connect(ctx context.Context, more ...kgo.Opt) (*kgo.Client, erro
 	if err != nil {
 		return nil, err
 	}
-	if err := f.Within(ctx, client.Ping); err != nil {
+	if err := f.Within(ctx, func(ctx context.Context) error { return awaitAnswer(ctx, client.Ping) }); err != nil {
 		client.Close()
 		return nil, fmt.Errorf("connect to %s: %w%s", f.Servers(), err, f.bypassedHint(err))
 	}
+	f.connected.Store(true)
 	return client, nil
+}
+
+// awaitAnswer repeats ping until ctx ends, as long as it runs into the client library's own time limits. A broker that
+// recovers accepts connections long before it answers. A refusal ends the wait at once, unless another broker has been
+// silent: ping returns only the error of the last one.
+func awaitAnswer(ctx context.Context, ping func(context.Context) error) error {
+	for {
+		began := time.Now()
+		err := ping(ctx)
+		isUnanswered := (has[*net.OpError](err) || errors.Is(err, context.DeadlineExceeded)) && !has[*url.Error](err)
+		if !isUnanswered || time.Since(began) < dialMax || ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
+// These are the default of --timeout, and limits of the client library.
+const (
+	defaultTimeout = 30 * time.Second
+	defaultRetries = 20
+	sessionTimeout = 45 * time.Second // for which the requests of a group are repeated
+	// AttemptMax is the longest wait for one response that the library accepts.
+	AttemptMax = 15 * time.Minute
+)
+
+// patience returns the options with which the client library does not give up before a longer timeout. With several
+// brokers, one attempt stays short, so that the next broker gets its turn.
+func (f *Flags) patience() []kgo.Opt {
+	if f.Timeout <= defaultTimeout {
+		return nil
+	}
+	timeout := min(f.Timeout, 365*24*time.Hour) // so that the count fits into 32 bits
+	options := []kgo.Opt{kgo.RetryTimeout(max(timeout, sessionTimeout)), kgo.RequestRetries(defaultRetries * int(1+timeout/defaultTimeout))}
+	if len(f.chosen.servers) == 1 {
+		options = append(options, kgo.RequestTimeoutOverhead(min(timeout/3, AttemptMax)))
+	}
+	return options
 }
 
 // ID is the client id of all commands.
@@ -121,7 +162,7 @@ func (f *Flags) Client(more ...kgo.Opt) (*kgo.Client, error) {
 	}
 	dial := f.causes.watch(observingDialer(f.tls, append(slices.Clone(f.observers), f.causes.observe)))
 	own := []kgo.Opt{kgo.Dialer(dial), kgo.ClientID(ID), kgo.MetadataMinAge(250 * time.Millisecond), kgo.MaxVersions(versions())}
-	return kgo.NewClient(slices.Concat(f.options, own, more)...)
+	return kgo.NewClient(slices.Concat(f.options, own, f.patience(), more)...)
 }
 
 // versions returns the newest versions of requests that the commands send. Version 10 of OffsetFetch is not among them,
@@ -149,6 +190,7 @@ func (f *Flags) choose() (err error) {
 	if f.tls, f.options, err = c.options(); err != nil {
 		return err
 	}
+	c.user = c.describeUser()
 	f.chosen = c
 	for _, warning := range c.warnings {
 		f.note(warning)
@@ -200,9 +242,9 @@ func topicError(name string, err error, message string) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
-		return fmt.Errorf("the broker has no topic %q: see 'oncelog topic list' and 'oncelog topic create'", name)
+		return fmt.Errorf("the broker has no topic %q: see 'oncelog topic list' and 'oncelog topic create %s'", name, ui.LastArgument(name))
 	case message != "":
-		return fmt.Errorf("topic %q: %s", name, ui.InertLine(message))
+		return fmt.Errorf("topic %q: %w", name, Reworded(err, ui.InertLine(message)))
 	}
 	return fmt.Errorf("topic %q: %w", name, err)
 }
@@ -224,6 +266,12 @@ func clientSecurity(c *settings.Properties) (config *tls.Config, options []kgo.O
 	return config, options
 }
 
+// credentials returns the user and the password in the properties of Java's client, or of librdkafka.
+func credentials(c *settings.Properties) (user, password string) {
+	jaas, _ := c.Get("sasl.jaas.config").Module()
+	return cmp.Or(c.Get("sasl.username").Text, jaas.Options["username"]), cmp.Or(c.Get("sasl.password").Text, jaas.Options["password"])
+}
+
 // clientLogin takes the credentials from the properties of Java's client, or of librdkafka.
 func clientLogin(c *settings.Properties) sasl.Mechanism {
 	mechanism := c.Get("sasl.mechanism")
@@ -234,8 +282,7 @@ func clientLogin(c *settings.Properties) sasl.Mechanism {
 	if name == "OAUTHBEARER" {
 		return tokenLogin(c)
 	}
-	jaas, _ := c.Get("sasl.jaas.config").Module()
-	user, password := cmp.Or(c.Get("sasl.username").Text, jaas.Options["username"]), cmp.Or(c.Get("sasl.password").Text, jaas.Options["password"])
+	user, password := credentials(c)
 	if user == "" || password == "" {
 		c.Refuse("user or password is missing: set sasl.username and sasl.password, or sasl.jaas.config")
 	}

@@ -9,6 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 )
 
 // CutConfig splits NAME=VALUE. As with Kafka's tools, a list may be in brackets.
@@ -36,9 +38,24 @@ func CheckConfigNames(ctx context.Context, c *kgo.Client, kind kmsg.ConfigResour
 	for _, r := range response.Resources {
 		for _, name := range names {
 			if r.ErrorCode == 0 && !slices.ContainsFunc(r.Configs, func(one kmsg.DescribeConfigsResponseResourceConfig) bool { return one.Name == name }) {
-				err = cmp.Or(err, fmt.Errorf("no configuration %q is set; 'oncelog config show' lists those that are", name))
+				err = cmp.Or(err, fmt.Errorf("no configuration %q is set; 'oncelog config show %s' lists those that are", name, resourceFlag(kind, resource)))
 			}
 		}
 	}
 	return err
+}
+
+// resourceFlag returns the flag with which the command config names a resource.
+func resourceFlag(kind kmsg.ConfigResourceType, name string) string {
+	switch {
+	case kind == kmsg.ConfigResourceTypeTopic:
+		return "--topic " + ui.ShellWord(name)
+	case kind == kmsg.ConfigResourceTypeGroupConfig:
+		return "--group " + ui.ShellWord(name)
+	case kind == kmsg.ConfigResourceTypeBrokerLogger:
+		return "--logger " + name
+	case name == "":
+		return "--defaults"
+	}
+	return "--node " + name
 }

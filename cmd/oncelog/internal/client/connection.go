@@ -50,6 +50,7 @@ type connection struct {
 	serversOrigin    string
 	properties       *settings.Properties // nil: no TLS and no password
 	propertiesOrigin string
+	user             string // in words, for messages
 	warnings         []string
 }
 

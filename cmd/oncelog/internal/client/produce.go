@@ -257,7 +257,7 @@ func (p *producing) sendAll(ctx context.Context, in io.Reader) (err error) {
 				p.stored, p.bytes = p.stored+1, p.bytes+a.bytes
 				p.Progress.Add(p.topic, a.bytes)
 			} else if err == nil {
-				reading, err = false, fmt.Errorf("line %d is not stored, later ones may be: %w", a.line, topicError(p.topic, p.broker.Explain(a.err), ""))
+				reading, err = false, fmt.Errorf("line %d is not stored, later ones may be: %w", a.line, p.explain(a.err))
 			}
 		case e := <-ended:
 			reading, err = false, errors.Join(err, e)
@@ -270,6 +270,21 @@ func (p *producing) sendAll(ctx context.Context, in io.Reader) (err error) {
 		}
 	}
 	return err
+}
+
+// explain returns the error for a record that the broker has not stored.
+func (p *producing) explain(err error) error {
+	err = p.broker.Explain(err)
+	// These are the words of oncelog and of Kafka.
+	lacksKey := strings.Contains(err.Error(), "null key") || strings.Contains(err.Error(), "without key")
+	if !lacksKey || !errors.Is(err, kerr.InvalidRecord) {
+		return topicError(p.topic, err, "")
+	}
+	remedy := "write each line as KEY:VALUE, and add -K :"
+	if p.separator != "" {
+		remedy = "give each line a key, because -Z sends an empty one as null"
+	}
+	return topicError(p.topic, err, "it is compacted, and takes no null key (INVALID_RECORD): "+remedy)
 }
 
 // numbered is a record with the number of its line.

@@ -282,7 +282,7 @@ func (t *topicAdmin) doneEach(change string, answer func(name string) (message s
 			return err
 		}
 		if err != nil {
-			ui.Note(t.Stderr, "%v", err)
+			ui.Note(t.Stderr, "%v", t.broker.Explain(err))
 			failed++
 		}
 	}

@@ -2,7 +2,6 @@ package clustercmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"strconv"
@@ -66,12 +65,13 @@ func (o *operator) command(use, short, long, examples string, parse func(string)
 				return ui.UsageError(cmd, err)
 			}
 		}
-		if o.client, err = o.flags.Client(kgo.MaxVersions(nil), kgo.RequestTimeoutOverhead(changeMax)); err != nil {
+		attemptMax := min(max(changeMax, o.flags.Timeout), client.AttemptMax)
+		if o.client, err = o.flags.Client(kgo.MaxVersions(nil), kgo.RequestTimeoutOverhead(attemptMax)); err != nil {
 			return err
 		}
 		defer o.client.Close()
 		if err := o.find(ctx); err != nil {
-			return err
+			return o.flags.Explain(err)
 		}
 		err = o.flags.Within(ctx, run)
 		if failed := o.Out.Flush(); failed != nil {
@@ -206,7 +206,7 @@ func (o *operator) upgrade(ctx context.Context) error {
 // refusal returns the error for a code, in the words of the broker if it has any.
 func refusal(code int16, message *string) error {
 	if code != 0 && message != nil {
-		return errors.New(ui.InertLine(strings.TrimPrefix(*message, "cluster: ")))
+		return client.Reworded(kerr.ErrorForCode(code), ui.InertLine(strings.TrimPrefix(*message, "cluster: ")))
 	}
 	return kerr.ErrorForCode(code)
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"time"
 
@@ -26,7 +27,10 @@ const (
 
 var errAlone = errors.New("the broker is no node of a cluster: it was started without --cluster, or is not oncelog")
 
-// find gets the status. With --wait it asks until all nodes are in sync, or the time is over.
+var errSilent = errors.New("no answer in time (--timeout)")
+
+// find gets the status. It asks again until the time is over if a server was silent and none has answered, and with
+// --wait unless all nodes are in sync.
 func (o *operator) find(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, o.flags.Timeout)
 	defer cancel()
@@ -35,7 +39,9 @@ func (o *operator) find(ctx context.Context) error {
 		if o.wait && ctx.Err() != nil && (last != nil || o.server != nil) { // the outcome of the last whole round
 			return last
 		}
-		if last = err; !o.wait || ctx.Err() != nil || isAnswer(err) || err == nil && isSound(o.status) {
+		last = err
+		asksAgain := o.wait || errors.Is(err, errSilent)
+		if !asksAgain || ctx.Err() != nil || isAnswer(err) || err == nil && isSound(o.status) {
 			return err
 		}
 		time.Sleep(askPause)
@@ -83,8 +89,9 @@ func ask(ctx context.Context, server *kgo.Broker, most time.Duration) (status cl
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: member.MetadataTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
 	req.UnknownTags.Set(member.StatusTag, nil)
 	resp, err := req.RequestWith(ctx, server)
-	if err != nil && ctx.Err() != nil {
-		return status, errors.New("no answer in time (--timeout)")
+	hasTimedOut := ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
+	if err != nil && hasTimedOut {
+		return status, errSilent
 	}
 	if err != nil {
 		return status, err

@@ -51,7 +51,7 @@ func (s broker) deleteGroup(ctx context.Context, name string) error {
 }
 
 func hasMembers(name string) error {
-	return fmt.Errorf("group %q has members: stop its consumers first; 'oncelog group describe' shows them", name)
+	return fmt.Errorf("group %q has members: stop its consumers first; 'oncelog group describe %s' shows them", name, ui.LastArgument(name))
 }
 
 func (s broker) deleteOffsets(ctx context.Context, name string, topics []string) error {

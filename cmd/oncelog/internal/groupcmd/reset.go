@@ -193,7 +193,7 @@ func (r *reset) run(ctx context.Context, args []string) error {
 		r.Note("group %q has members: stop its consumers before the reset", name)
 	case g.members > 0:
 		return fmt.Errorf("group %q has members, which would overwrite the offsets: stop its consumers first; "+
-			"'oncelog group describe' shows them", name)
+			"'oncelog group describe %s' shows them", name, ui.LastArgument(name))
 	}
 	r.remark(g.offsets)
 	moves, err := r.plan(ctx, name, g.offsets)

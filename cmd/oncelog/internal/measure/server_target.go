@@ -222,7 +222,7 @@ func (t *target) deleteTopic(ctx context.Context) {
 	})
 	if err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
 		t.leftBehind = errors.Join(t.leftBehind, fmt.Errorf(
-			"topic %s may remain: %w\nDelete it with 'oncelog topic delete %[1]s' and the same connection flags", t.topic, err))
+			"topic %s may remain: %w\nDelete it with 'oncelog topic delete %[1]s'", t.topic, err))
 	}
 }
 

@@ -307,7 +307,7 @@ func TestServer_CannotDelete(t *testing.T) {
 	must(t, err)
 	config := filepath.Join(t.TempDir(), "client.properties")
 	must(t, os.WriteFile(config, []byte("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=alice\nsasl.password=secret\n"), 0o600))
-	const refused = `(?s)TOPIC_AUTHORIZATION_FAILED.*oncelog topic delete oncelog-bench-\w+-1'[^\n]*\n$`
+	const refused = `(?s)TOPIC_AUTHORIZATION_FAILED.*oncelog topic delete [^\n]*oncelog-bench-\w+-1'[^\n]*\n$`
 	line := "produce --rounds 3 --length 5ms --timeout 2m --client-config " + config + " --server " + b.Addrs()[1]
 	b.want(t.Context(), ui.ExitFailed, refused, line)
 	out := b.want(t.Context(), ui.ExitFailed, refused, line+" --warmup 0")

@@ -62,7 +62,11 @@ func (b *backup) fromPeer(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := node.Backup(ctx, dialer, b.peer.address, b.to, oncelog.Options{}); err != nil {
+	err = node.Backup(ctx, dialer, b.peer.address, b.to, oncelog.Options{})
+	if errors.Is(err, node.ErrUnreachable) {
+		err = fmt.Errorf("%w\n--peer takes the address in --cluster of a node that runs, and --cluster-key the key of the nodes", err)
+	}
+	if err != nil {
 		return stoppedBackup(ctx, err)
 	}
 	return b.showCopy(ctx)

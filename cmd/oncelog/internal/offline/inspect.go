@@ -123,7 +123,7 @@ func (v *View) OpenWritable(dir string) (_ *oncelog.Store, closeStore func() err
 	}
 	return s, func() error {
 		if err := s.Close(context.Background()); err != nil {
-			return fmt.Errorf("close %s: %w; 'oncelog recover' brings it in order", dir, err)
+			return fmt.Errorf("close %s: %w; 'oncelog recover %s' brings it in order", dir, err, ui.LastArgument(dir))
 		}
 		return nil
 	}, nil

@@ -102,9 +102,9 @@ func (r *restore) restore(ctx context.Context, b bucket.Bucket, dir string) erro
 	case err != nil && ctx.Err() != nil && !errors.Is(err, points.ErrClaimStays):
 		return errors.New("stopped: nothing is restored")
 	case errors.Is(err, oncelog.ErrRestorePointDamaged):
-		return &ui.ExitError{Code: ui.ExitDamaged, Err: fmt.Errorf("%w\nChoose a point with --point; 'oncelog verify --tier URL' shows which are damaged", err)}
+		return &ui.ExitError{Code: ui.ExitDamaged, Err: fmt.Errorf("%w\nChoose a point with --point; 'oncelog verify --tier %s' shows which are damaged", err, r.address())}
 	case errors.Is(err, oncelog.ErrSeveralStores):
-		return fmt.Errorf("%w\nName it with --store; 'oncelog restore --list URL' shows their points", err)
+		return fmt.Errorf("%w\nName it with --store; 'oncelog restore --list %s' shows their points", err, r.address())
 	case err != nil:
 		return err
 	}
@@ -225,7 +225,7 @@ func (r *restore) forgetStore(ctx context.Context, b bucket.Bucket) error {
 	}
 	i := slices.IndexFunc(stores, func(s points.Store) bool { return s.History == history })
 	if i < 0 && before.objects == 0 {
-		return fmt.Errorf("%v has no store %s, so there is nothing to delete. A copy that was restored without write access has no id there: 'oncelog restore --list URL' shows its stores", b, history)
+		return fmt.Errorf("%v has no store %s, so there is nothing to delete. A copy that was restored without write access has no id there: 'oncelog restore --list %s' shows its stores", b, history, r.address())
 	}
 	stopped, err := tier.HasStopped(ctx, b, history)
 	if err != nil {

@@ -31,7 +31,7 @@ func TestClient_Security(t *testing.T) {
 	for properties, want := range map[string]string{
 		key + trust + login + "PLAIN" + otherName:             "not valid for any names",
 		key + trust + login + "PLAIN" + otherName + anyName:   "",
-		key + login + "PLAIN" + anyName:                       "unknown authority",
+		key + login + "PLAIN" + anyName:                       "ssl.truststore.location",
 		key + login + "PLAIN\nssl.ca.location=" + store:       "",
 		key + trust + login + "PLAIN":                         "",
 		key + trust + login + "SCRAM-SHA-256":                 "",

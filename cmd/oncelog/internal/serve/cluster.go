@@ -157,7 +157,7 @@ func (s *serving) listenForNodes() (err error) {
 		c.Listener, err = net.Listen("tcp", s.nodeListen)
 	}
 	if err != nil {
-		return fmt.Errorf("oncelog.cluster.listen: %w", err)
+		return fmt.Errorf("oncelog.cluster.listen: %w", explainListen(err, "that property"))
 	}
 	return nil
 }

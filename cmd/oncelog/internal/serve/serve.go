@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -134,7 +135,7 @@ func (s *serving) run(ctx context.Context, stdout, stderr io.Writer) error {
 	admin, err := admin.Start(admin.Options{Address: s.admin, Logger: logger, LocalProfiles: s.localProfiles,
 		Certificates: s.certificates.all, Configuration: s.redacted})
 	if err != nil {
-		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
+		return &ui.ExitError{Code: ui.ExitFailed, Err: explainListen(err, "--admin or oncelog.admin.address")}
 	}
 	defer admin.Close()
 	began := time.Now()
@@ -202,7 +203,18 @@ func (s *serving) start(ctx context.Context, dir string) (*broker.Broker, error)
 	if invariant.Enabled && !s.memory && os.Getenv("TEST_OVERLAP") == "1" {
 		s.options.Store.FS = vfs.Tuned(vfs.Machine(), vfs.Tuning{Overlap: true})
 	}
-	return broker.Start(dir, s.options)
+	setting := "--cluster or oncelog.cluster.listen" // A node opens its port after those for clients.
+	for i := range s.options.Listeners {
+		s.options.Listeners[i].Listen = func(network, address string) (net.Listener, error) {
+			l, err := net.Listen(network, address)
+			if err != nil {
+				setting = "--listen or the property listeners"
+			}
+			return l, err
+		}
+	}
+	b, err := broker.Start(dir, s.options)
+	return b, explainListen(err, setting)
 }
 
 const (

@@ -181,10 +181,15 @@ func check(o broker.Options, from ...settings.Value) bool {
 		if v.Text == "" {
 			continue
 		}
-		if v.Showable() {
-			v.Refuse("is not possible: %s", inProperties.Replace(text.Plain(err)))
-		} else {
-			v.Refuse("is not possible")
+		reason := inProperties.Replace(text.Plain(err))
+		wanted := strings.LastIndex(reason, ", want ") // The value precedes these words.
+		switch {
+		case v.Showable():
+			v.Refuse("is not possible: %s", reason)
+		case wanted >= 0:
+			v.Refuse("is not possible%s", reason[wanted:])
+		default:
+			v.Refuse("is not possible; the reason could quote a secret, so to see it, write the value without a placeholder or a stray '='")
 		}
 		break
 	}

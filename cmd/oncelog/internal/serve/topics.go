@@ -35,7 +35,7 @@ func (s *serving) setTopics(v settings.Value) {
 func parseTopic(text string) (t broker.DeclaredTopic, rest string, ok bool) {
 	parts := strings.Split(text, ":")
 	t = broker.DeclaredTopic{Name: parts[0], Configs: map[string]string{}}
-	rest, ok = t.Name, t.Name != ""
+	rest, ok = t.Name, t.Name != "" && !strings.Contains(t.Name, "=")
 	for i, part := range parts[1:] {
 		name, value, hasValue := strings.Cut(part, "=")
 		_, twice := t.Configs[name]

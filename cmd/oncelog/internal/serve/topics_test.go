@@ -13,6 +13,8 @@ func TestTopics_Declared(t *testing.T) {
 	for list, want := range map[string]string{
 		"a, b:6;c:cleanup.policy=compact\nd:2:cleanup.policy=[compact,delete]:retention.ms=5": "[{a 0 map[]} {b 6 map[]} {c 0 map[cleanup.policy:compact]} {d 2 map[cleanup.policy:compact,delete retention.ms:5]}]",
 		"a:1:1":                           `has "a:1:1", want NAME`,
+		"orders=3":                        "want NAME[:PARTITIONS]",
+		"a:cleanup.policy=user.x=hunter2": "is not possible",
 		"a:0":                             "want NAME",
 		"a:10001":                         "want 1 to 10000",
 		"a/b":                             `topic "a/b"`,

@@ -129,7 +129,7 @@ func (s broker) abort(ctx context.Context, id string) (*transaction, []participa
 	switch err := s.fence(ctx, before); {
 	case errors.Is(err, kerr.InvalidTxnState):
 		return nil, nil, fmt.Errorf("the transaction of %q was not aborted, and may have been prepared meanwhile: "+
-			"see 'oncelog txn describe' (%s)", id, kerr.InvalidTxnState.Message)
+			"see 'oncelog txn describe %s' (%s)", id, ui.LastArgument(id), kerr.InvalidTxnState.Message)
 	case err != nil:
 		return nil, nil, fmt.Errorf("abort the transaction of %q: %w", id, err)
 	}

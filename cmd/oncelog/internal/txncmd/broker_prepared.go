@@ -112,7 +112,7 @@ func (s broker) force(ctx context.Context, v *verdict) (*transaction, []particip
 		errors.Is(err, kerr.InvalidRequest)):
 		return nil, nil, mismatch
 	case errors.Is(err, kerr.InvalidTxnState):
-		return nil, nil, fmt.Errorf("the transaction of %q has ended meanwhile: see 'oncelog txn describe'", v.id)
+		return nil, nil, fmt.Errorf("the transaction of %q has ended meanwhile: see 'oncelog txn describe %s'", v.id, ui.LastArgument(v.id))
 	case errors.Is(err, kerr.ClusterAuthorizationFailed), errors.Is(err, kerr.TransactionalIDAuthorizationFailed):
 		return nil, nil, fmt.Errorf("the user needs alter on the cluster and write on the transactional id: %w", err)
 	case err != nil:

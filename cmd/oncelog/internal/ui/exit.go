@@ -66,7 +66,7 @@ var ErrOutput = errors.New("the output takes no more")
 
 // Execute runs one command line, prints its error, and returns the exit code.
 func Execute(root *cobra.Command, args []string, stdout, stderr io.Writer) int {
-	stderr = inertWriter{stderr}
+	stderr = inertWriter{stderr, newAdviser(root, args)}
 	root.SilenceUsage, root.SilenceErrors = true, true
 	root.SetFlagErrorFunc(flagError(root, args))
 	guardFlags(root)

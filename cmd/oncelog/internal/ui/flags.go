@@ -119,26 +119,6 @@ func flagError(root *cobra.Command, line []string) func(*cobra.Command, error) e
 				return unknown
 			}
 		}
-		if own := ownFlag(err); cmd.Flags().Lookup(own) != nil {
-			err = fmt.Errorf("%w: use --%s", err, own)
-		}
-		return UsageError(cmd, err)
+		return UsageError(cmd, explainUnknownFlag(cmd, err))
 	}
-}
-
-// foreignFlags maps the start of the error about a flag of Kafka's tools or of kcat to the name of oncelog's flag.
-var foreignFlags = map[string]string{
-	"unknown flag: --bootstrap-server": "server",
-	"unknown shorthand flag: 'b'":      "server",
-	"unknown shorthand flag: 't'":      "topic",
-}
-
-// ownFlag returns the name of the flag that replaces the unknown flag of an error, or "".
-func ownFlag(err error) string {
-	for start, own := range foreignFlags {
-		if strings.HasPrefix(err.Error(), start) {
-			return own
-		}
-	}
-	return ""
 }

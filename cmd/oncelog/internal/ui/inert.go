@@ -60,10 +60,13 @@ func appendInertJSON(dst, text []byte) []byte {
 
 // inertWriter passes text on as AppendInert has it. Each write consists of whole characters.
 // Standard error is one, so that no message and no line of a log needs to care.
-type inertWriter struct{ raw io.Writer }
+type inertWriter struct {
+	raw     io.Writer
+	adviser *adviser // completes the commands in the text
+}
 
 func (w inertWriter) Write(text []byte) (int, error) {
-	if _, err := w.raw.Write(AppendInert(nil, text)); err != nil {
+	if _, err := w.raw.Write(appendInert(nil, w.adviser.complete(string(text)), true)); err != nil {
 		return 0, err
 	}
 	return len(text), nil

@@ -1,0 +1,75 @@
+package ui
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// foreignFlags has oncelog's flag, with its value if that is fixed, for flags of Kafka's tools and of kcat.
+var foreignFlags = map[string]string{
+	"b": "server", "bootstrap-server": "server", "bootstrap-servers": "server", "broker-list": "server", "t": "topic",
+	"command-config": "client-config", "consumer.config": "client-config", "producer.config": "client-config",
+	"from-beginning": "from earliest", "offset": "from", "max-messages": "max", "isolation-level": "isolation",
+	"replication-factor": "replicas", "compression-codec": "compression", "allow-principal": "principal",
+	"to-earliest": "to earliest", "to-latest": "to latest", "to-offset": "to", "to-datetime": "to",
+	"shift-by": "by", "from-file": "to-file",
+}
+
+// explainUnknownFlag adds the flag that the user may have meant to the error about an unknown one.
+func explainUnknownFlag(cmd *cobra.Command, err error) error {
+	unknown, is := errors.AsType[*pflag.NotExistError](err)
+	if !is {
+		return err
+	}
+	name := unknown.GetSpecifiedName()
+	own, _, _ := strings.Cut(foreignFlags[name], " ")
+	if cmd.Flags().Lookup(own) != nil {
+		return fmt.Errorf("%w: use --%s", err, foreignFlags[name])
+	}
+	if letters := unknown.GetSpecifiedShortnames(); letters != "" { // It may be a long flag with one dash.
+		name, _, _ = strings.Cut(letters, "=")
+	}
+	if nearest := nearestFlag(cmd.Flags(), strings.ToLower(name)); nearest != "" {
+		return fmt.Errorf("%w; did you mean --%s?", err, nearest)
+	}
+	return err
+}
+
+// nearestFlag returns the flag that differs least from a name, or "" if none is similar. A flag is similar if it
+// differs in at most two letters and in a third of the name, or begins with the name.
+func nearestFlag(flags *pflag.FlagSet, name string) (nearest string) {
+	least := 0
+	flags.VisitAll(func(f *pflag.Flag) {
+		n := editDistance(name, f.Name)
+		isSimilar := n <= min(2, len(name)/3) || (len(name) >= 3 && strings.HasPrefix(f.Name, name))
+		if isSimilar && !f.Hidden && (nearest == "" || n < least) {
+			nearest, least = f.Name, n
+		}
+	})
+	return nearest
+}
+
+// editDistance returns how many bytes must be added, removed, replaced or swapped with their neighbour to turn a into b.
+func editDistance(a, b string) int {
+	before, last, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
+	for k := range row {
+		row[k] = k
+	}
+	for i := range len(a) {
+		before, last, row = last, row, before
+		row[0] = i + 1
+		for k := range len(b) {
+			row[k+1] = min(last[k+1], row[k], last[k]) + 1
+			if a[i] == b[k] {
+				row[k+1] = last[k]
+			} else if i > 0 && k > 0 && a[i] == b[k-1] && a[i-1] == b[k] {
+				row[k+1] = min(row[k+1], before[k-1]+1)
+			}
+		}
+	}
+	return row[len(b)]
+}
