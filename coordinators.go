@@ -163,7 +163,7 @@ func (s *Store) openFollower(ctx context.Context) (err error) {
 func (s *Store) openGroups(o Options) {
 	offsets := offsets.New(offsets.Options{
 		Retention: o.OffsetsRetention, StateRecords: o.Transactions.StateRecords,
-		Now: s.now, Ago: s.clock.Ago, MayUseReserve: s.catalog.HoldsHalfOfReserve, Scan: o.ReadOnly,
+		Now: s.now, Cutoff: s.clock.Cutoff, MayUseReserve: s.catalog.HoldsHalfOfReserve, Scan: o.ReadOnly,
 	}, s.catalog.StateLogs(topic.ConsumerOffsets))
 	s.groups = &Groups{store: s, offsets: offsets, readers: map[subscription]int{}}
 	if !o.ReadOnly && !s.follows {

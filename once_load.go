@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/clock"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/store/recentid"
 	"github.com/oncelog/oncelog/internal/tier/logreader"
@@ -68,7 +69,8 @@ func (t *topicIDs) sweepLoader(now int64) bool {
 type idLoader struct {
 	all   *onceIDs
 	topic string
-	since int64 // the earliest timestamp that a record of the window can have
+	since int64        // the earliest timestamp that a record of the window can have
+	old   clock.Cutoff // excludes later timestamps too, if the clock was set back
 	storedIDs
 
 	surveyed  int // the number of partitions whose first pass has begun
@@ -87,10 +89,11 @@ type retentionCut struct {
 }
 
 func newIDLoader(o *onceIDs, topic string) *idLoader {
-	// Ago counts a step of the clock as a tenth of the age at most. The margin makes up for two steps.
-	since := o.store.clock.Ago(o.window + o.window/4)
+	// A cutoff counts a step of the clock as a tenth of the age at most. The margin makes up for two steps.
+	old := o.store.clock.Cutoff(o.window + o.window/4)
+	since := old.Certain
 	ids := storedIDs{table: recentid.NewTable(o.window), tenures: map[int32]*catalog.Tenure{}}
-	return &idLoader{all: o, topic: topic, since: max(since, 0), storedIDs: ids}
+	return &idLoader{all: o, topic: topic, since: max(since, 0), old: old, storedIDs: ids}
 }
 
 // isStale reports whether a log that the loader has begun to read was reopened or deleted.
@@ -164,7 +167,7 @@ func (x *idLoader) beginPartition(ctx context.Context) error {
 	}
 	x.tenures[tp.Index] = tenure
 	x.unread = append(x.unread, recentid.Range{Partition: tp.Index, From: first.Offset, To: at.LogEnd})
-	if at.LogStart > 0 && first.Offset == at.LogStart && first.Timestamp > s.clock.Ago(x.all.window) {
+	if at.LogStart > 0 && first.Offset == at.LogStart && !s.clock.Cutoff(x.all.window).IsOld(first.Timestamp) {
 		x.cuts = append(x.cuts, &retentionCut{partition: tp.Index})
 	}
 	return nil
@@ -204,7 +207,7 @@ func (x *idLoader) readSome(ctx context.Context, records *batch.Records) error {
 	cut.bytes += int64(f.Len())
 	take := func(o recentid.Original) {
 		switch {
-		case o.Offset < r.From || o.Offset >= r.To || o.Timestamp < x.since:
+		case o.Offset < r.From || o.Offset >= r.To || o.Timestamp < x.since || x.old.IsOlder(o.Timestamp):
 		case !x.isFilling:
 			x.survey.Note(r.Partition, o)
 			if cut.first == nil {

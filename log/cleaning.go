@@ -13,6 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/basics/clock"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/cleaner"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
@@ -216,6 +217,8 @@ func (c cleaning) Modified(s *segment.Segment) (time.Time, error) {
 	}
 	return time.Time{}, err
 }
+
+func (c cleaning) RenewStrayTimes(cutoff clock.Cutoff) { c.log.renewStrayTimes(cutoff) }
 
 func (c cleaning) Flushes() int64 { return c.log.o.Workers.countFlushes() }
 

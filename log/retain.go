@@ -3,9 +3,13 @@ package log
 import (
 	"context"
 	"errors"
+	"io/fs"
+	"os"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/clock"
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/internal/appendlock"
 )
 
@@ -128,6 +132,11 @@ func (l *Log) retained(age time.Duration, bytes int64) (start int64, all bool, e
 	}
 	bySize := true // the first segment that size keeps ends what size removes
 	now := l.o.Now().UnixMilli()
+	var cutoff clock.Cutoff
+	if age > 0 {
+		cutoff = l.o.Clock.Cutoff(age)
+		l.renewStrayTimes(cutoff)
+	}
 	for i, s := range v.segments {
 		last := i == len(v.segments)-1
 		next := end
@@ -140,7 +149,7 @@ func (l *Log) retained(age time.Duration, bytes int64) (start int64, all bool, e
 		bySize = bySize && excess-s.Size() >= 0
 		old := false
 		if age > 0 {
-			if old, err = l.isOlder(s, now, l.o.Clock.Ago(age)); err != nil {
+			if old, err = l.isOlder(s, next, now, cutoff); err != nil {
 				return 0, false, err
 			}
 		}
@@ -154,21 +163,59 @@ func (l *Log) retained(age time.Duration, bytes int64) (start int64, all bool, e
 	return start, true, nil
 }
 
-// isOlder reports whether every record of a segment is from before a time. If its greatest
-// timestamp is not credible, it uses the modification time of the file. All times are in ms.
-func (l *Log) isOlder(s *segment.Segment, now, than int64) (bool, error) {
+// isOlder reports whether every record of a segment that ends at next has exceeded an age. If its greatest
+// timestamp is not credible or doubtful, it uses the modification time of the file. now is in ms.
+func (l *Log) isOlder(s *segment.Segment, next, now int64, cutoff clock.Cutoff) (bool, error) {
 	times, err := s.Times()
 	if err != nil {
 		return false, err
 	}
-	if segment.IsCredible(times.Max.Timestamp, now) {
-		return times.Max.Timestamp < than, nil
+	newest := times.Max.Timestamp
+	if segment.IsCredible(newest, now) && !cutoff.IsDoubtful(newest) {
+		return newest < cutoff.Certain, nil
 	}
+	if !cutoff.IsSimple() && next > l.syncedOffset.Load() { // The file may lack the last records, and so their time.
+		return false, nil
+	}
+	modified, err := l.modified(s)
+	return err == nil && cutoff.IsOlder(modified), err
+}
+
+// modified returns the corrected modification time of a segment, in ms.
+func (l *Log) modified(s *segment.Segment) (int64, error) {
 	info, err := l.o.FS.Stat(s.Path(segment.KindLog))
 	if err != nil {
-		return false, err
+		return 0, err
 	}
-	return info.ModTime().Add(l.o.Clock.Correction()).UnixMilli() < than, nil
+	return info.ModTime().Add(l.o.Clock.Correction()).UnixMilli(), nil
+}
+
+// renewStrayTimes gives the present time to the segments that were last written before the machine had its time. They
+// could otherwise stay young for ever, and keep all later segments. After a failure the next call tries again.
+func (l *Log) renewStrayTimes(cutoff clock.Cutoff) {
+	if !cutoff.HasStrays() || l.o.ReadOnly {
+		return
+	}
+	for _, s := range l.view.Load().segments {
+		modified, err := l.modified(s)
+		if err == nil && cutoff.IsStray(modified) {
+			err = l.touch(s)
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) && !vfs.IsShortage(err) { // The cleaner may have removed it.
+			l.reportMaintenance(s.Path(segment.KindLog), err)
+			return
+		}
+	}
+}
+
+// touch sets the modification time of a segment to the present.
+func (l *Log) touch(s *segment.Segment) error {
+	f, err := l.o.FS.OpenFile(s.Path(segment.KindLog), os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	now := time.UnixMilli(l.o.Clock.Now()).Add(-l.o.Clock.Correction())
+	return errors.Join(vfs.SetModified(f, now), f.Close())
 }
 
 // segmentsBelow returns the number of durable segments that are completely below an offset. It

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/clock"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -292,7 +293,7 @@ func TestBegunSince(t *testing.T) {
 	if at, err := b.c.fence(ctx, "x", EventTimedOut); err != nil || at.log != nil || b.state("x") != Ongoing {
 		t.Errorf("%+v, %v, it is %s", at, err, b.state("x"))
 	}
-	if b.c.forget(ctx, 0, []string{"x"}, at0); b.state("x") != Ongoing {
+	if b.c.forget(ctx, 0, []string{"x"}, clock.At(at0)); b.state("x") != Ongoing {
 		t.Errorf("it is %s", b.state("x"))
 	}
 }

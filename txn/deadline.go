@@ -99,7 +99,7 @@ func (c *Coordinator) dueOf(t *Transaction) int64 {
 		return 0
 	}
 	left := sort.Search(int(max(t.TimeoutMs, 0)), func(left int) bool {
-		return t.StartMs <= c.o.Clock.Ago(time.Duration(int(t.TimeoutMs)-left)*time.Millisecond)
+		return c.o.Clock.Cutoff(time.Duration(int(t.TimeoutMs)-left) * time.Millisecond).IsOld(t.StartMs)
 	})
 	return max(c.o.Clock.Lived()+int64(left), 1)
 }

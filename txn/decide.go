@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/clock"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 )
 
@@ -311,11 +312,20 @@ func decideComplete(t *Transaction, now int64) Transaction {
 	return done
 }
 
-// decideExpire reports whether an id can be removed because it was not used since a time. An id
-// that has committed a prepared transaction stays, because a database may name that at any later time.
-func decideExpire(s subject, since int64) bool {
-	return s.Transaction != nil && s.pending == pendingNone && s.State.expirable() && s.UpdatedMs <= since &&
-		s.LastCommitted() == ""
+// decideExpire reports whether an id can be removed because it was not used since a cutoff.
+func decideExpire(s subject, since clock.Cutoff) bool {
+	return s.mayExpire() && since.IsOld(s.UpdatedMs)
+}
+
+// decideRestamp reports whether an id needs a new time of its last use, because it might never expire with the one it has.
+func decideRestamp(s subject, since clock.Cutoff) bool {
+	return s.mayExpire() && since.IsStray(s.UpdatedMs)
+}
+
+// mayExpire reports whether only its age keeps an id. An id that has committed a prepared transaction stays, because a
+// database may name that at any later time.
+func (s subject) mayExpire() bool {
+	return s.Transaction != nil && s.pending == pendingNone && s.State.expirable() && s.LastCommitted() == ""
 }
 
 // identify returns an error unless p is the producer of the id.

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/clock"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 )
 
@@ -298,7 +299,7 @@ func TestDecideExpire(t *testing.T) {
 		{subject{at(Empty), Ongoing}, false}, {subject{at(Empty, func(t *Transaction) { t.UpdatedMs = 601 }), pendingNone}, false},
 		{(&entry{t: *at(Empty), pending: Dead}).subject(), false}, {(*entry)(nil).subject(), false},
 	} {
-		if got := decideExpire(c.s, 600); got != c.want {
+		if got := decideExpire(c.s, clock.At(600)); got != c.want {
 			t.Errorf("%+v: %t", c.s, got)
 		}
 	}

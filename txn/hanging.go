@@ -32,7 +32,7 @@ func (c *Coordinator) Hanging(ctx context.Context, age time.Duration) ([]Hanging
 	if age == 0 {
 		age = c.o.TimeoutMax + 5*time.Minute
 	}
-	missing, old := c.certain(ctx), c.o.Clock.Ago(age)
+	missing, old := c.certain(ctx), c.o.Clock.Cutoff(age)
 	ids := c.producers()
 	var found []Hanging
 	doubt := false
@@ -47,7 +47,7 @@ func (c *Coordinator) Hanging(ctx context.Context, age time.Duration) ([]Hanging
 		for _, open := range l.Ongoing() {
 			t, known := ids[open.Producer.ID]
 			switch {
-			case known && t.ends(tp), open.LastTimestamp > old:
+			case known && t.ends(tp), !old.IsOld(open.LastTimestamp):
 			case !known && missing != nil:
 				doubt = true
 			default:

@@ -165,18 +165,8 @@ func skippedBefore(spans []Span, i int) int64 {
 	return max(spans[i].From-reached, 0)
 }
 
-// Ago returns the wall time, in ms, at which something is exactly age old in running
-// time. Everything with that timestamp or an earlier one is at least as old. Each gap
-// counts for at most a tenth of age. In a cluster a majority of the clocks decides.
-func (c *Clock) Ago(age time.Duration) int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.lookLocked()
-	byWall := c.Correct(c.last.UnixMilli()) - age.Milliseconds()
-	return min(c.quorum.ago(ago(c.spans, age), age), byWall)
-}
-
-// ago is Ago for one clock, at the end of its last span.
+// ago returns the time up to which all timestamps of one clock have reached an age, at the end of its last span. Each
+// gap counts for at most a tenth of age.
 func ago(spans []Span, age time.Duration) int64 {
 	left := age.Milliseconds()
 	gapMax := left / gapShare

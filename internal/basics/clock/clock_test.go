@@ -25,9 +25,9 @@ func (w *wall) live(c *Clock, d time.Duration) {
 	}
 }
 
-// TestAgo: the age of a record from the start is the running time since, and each gap
+// TestCutoff: the age of a record from the start is the running time since, and each gap
 // adds at most a tenth of the age.
-func TestAgo(t *testing.T) {
+func TestCutoff(t *testing.T) {
 	for _, test := range []struct {
 		name  string
 		after func(w *wall, c *Clock)
@@ -73,20 +73,20 @@ func TestAgo(t *testing.T) {
 			written := w.t.UnixMilli()
 			c := New(w.now)
 			test.after(w, c)
-			if old := written <= c.Ago(test.age); old != test.old {
+			if old := c.Cutoff(test.age).IsOld(written); old != test.old {
 				t.Errorf("%v old: %v, want %v; spans %v", test.age, old, test.old, c.Spans())
 			}
 			now := w.t.UnixMilli()
-			if now <= c.Ago(time.Minute) {
+			if c.Cutoff(time.Minute).IsOld(now) {
 				t.Error("what is written now is a minute old")
 			}
 		})
 	}
 }
 
-// TestAgo_ClockSetBack: a timestamp in the time that the clock shows twice counts as the
+// TestCutoff_ClockSetBack: a timestamp in the time that the clock shows twice counts as the
 // later one.
-func TestAgo_ClockSetBack(t *testing.T) {
+func TestCutoff_ClockSetBack(t *testing.T) {
 	w := newWall()
 	c := New(w.now)
 	w.live(c, 10*day)
@@ -96,26 +96,26 @@ func TestAgo_ClockSetBack(t *testing.T) {
 	w.live(c, hour)
 	written := w.t.UnixMilli()
 	w.live(c, hour)
-	if written <= c.Ago(day) || first <= c.Ago(day) {
+	if c.Cutoff(day).IsOld(written) || c.Cutoff(day).IsOld(first) {
 		t.Error("records of the last two hours count as a day old")
 	}
 	w.t = w.t.Add(-5 * day)
-	if before := w.t.Add(-time.Second).UnixMilli(); before <= c.Ago(day) {
+	if before := w.t.Add(-time.Second).UnixMilli(); c.Cutoff(day).IsOld(before) {
 		t.Error("a record that was made a second before the clock was set back counts as a day old")
 	}
 }
 
-// TestAgo_Monotonic: the machine's clock needs no calls of Look.
-func TestAgo_Monotonic(t *testing.T) {
+// TestCutoff_Monotonic: the machine's clock needs no calls of Look.
+func TestCutoff_Monotonic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := New(nil)
 		written := time.Now().UnixMilli()
 		time.Sleep(day - time.Second)
-		if written <= c.Ago(day) {
+		if c.Cutoff(day).IsOld(written) {
 			t.Error("a day old a second early")
 		}
 		time.Sleep(time.Second)
-		if written > c.Ago(day) {
+		if !c.Cutoff(day).IsOld(written) {
 			t.Error("not a day old after a day")
 		}
 	})

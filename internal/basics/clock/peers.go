@@ -44,6 +44,13 @@ func (p Peer) Ahead(now int64) time.Duration {
 	return time.UnixMilli(p.Reading.Now).Add(p.Elapsed).Sub(time.UnixMilli(now))
 }
 
+func (p Peer) spans() []Span {
+	if p.Reading == nil {
+		return nil
+	}
+	return p.Reading.Spans
+}
+
 // quorum is the argument of the last call of Compare. It is never modified.
 type quorum struct {
 	peers    []Peer
@@ -135,7 +142,7 @@ func (c *Clock) Correct(wall int64) int64 {
 
 // Time returns the corrected wall time. It takes no lock, unless New had a clock function.
 func (c *Clock) Time() time.Time {
-	if !c.machine { // The result may become a timestamp, so Ago must know of a step before it.
+	if !c.machine { // The result may become a timestamp, so Cutoff must know of a step before it.
 		c.Look()
 	}
 	t := c.now()
@@ -145,18 +152,18 @@ func (c *Clock) Time() time.Time {
 	return t
 }
 
-// ago returns the latest time that has reached an age on the clocks of a majority, given the result of
-// this node's own clock.
-func (q quorum) ago(own int64, age time.Duration) int64 {
+// decide returns the latest time that has reached an age on the clocks of a majority, given this node's own spans and
+// the function that finds that time for one clock.
+func (q quorum) decide(own []Span, ago func([]Span) int64) int64 {
 	if len(q.peers) == 0 {
-		return own
+		return ago(own)
 	}
-	times := append(make([]int64, 0, 16), own)
+	times := append(make([]int64, 0, 16), ago(own))
 	for _, p := range q.peers {
-		if p.Reading == nil || len(p.Reading.Spans) == 0 {
+		if len(p.spans()) == 0 {
 			times = append(times, never)
 		} else {
-			times = append(times, ago(p.Reading.Spans, age))
+			times = append(times, ago(p.spans()))
 		}
 	}
 	slices.Sort(times)

@@ -35,7 +35,7 @@ func TestCompare_MajorityDecides(t *testing.T) {
 	} {
 		clock := New(w.now)
 		clock.Compare(c.peers, c.majority)
-		got := max(clock.Ago(day), now+nothingExpires.Milliseconds())
+		got := max(clock.Cutoff(day).Certain, now+nothingExpires.Milliseconds())
 		if want := now + c.ago.Milliseconds(); got != want || !clock.Time().Equal(w.t.Add(c.correction)) {
 			t.Errorf("%s: a day ago is %d, want %d; the correction is %v, want %v", name, got, want, clock.Correction(), c.correction)
 		}

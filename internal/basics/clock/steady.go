@@ -11,7 +11,7 @@ import (
 // the majority.
 //
 // On the machine's clock, steady time is running time. A clock function has no monotonic reading, so a gap in it may
-// have been running time. Steady time then skips the gap, which counts in part as it does for Ago.
+// have been running time. Steady time then skips the gap, which counts in part as it does for Cutoff.
 
 // Steady returns the steady time.
 func (c *Clock) Steady() int64 { return c.SteadySpan().To }
@@ -45,7 +45,7 @@ func (c *Clock) SteadySpan() Span {
 	return c.steady[len(c.steady)-1]
 }
 
-// SteadyAgo is Ago for stamps in steady time. The other nodes of a cluster have no part in it.
+// SteadyAgo returns the steady time up to which stamps have reached an age. The other nodes of a cluster have no part in it.
 func (c *Clock) SteadyAgo(age time.Duration) int64 {
 	if c.machine {
 		return c.Lived() - age.Milliseconds()

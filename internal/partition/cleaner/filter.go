@@ -5,16 +5,18 @@ import (
 	"encoding/binary"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/clock"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
 // rules are what a round knows when it begins to rewrite.
 type rules struct {
 	keys      *keyMap
-	from, end int64 // keys has the records in [from, end)
-	horizon   int64 // ms: for tombstones and markers that get one
-	expired   int64 // ms: horizons up to this one have passed
-	removable int64 // a horizon that has passed counts only below this offset, which is at most from
+	from, end int64        // keys has the records in [from, end)
+	horizon   int64        // ms: for tombstones and markers that get one
+	age       int64        // ms from the setting of a horizon to the horizon
+	old       clock.Cutoff // of age
+	removable int64        // a horizon that has passed counts only below this offset, which is at most from
 	last      lastBatches
 	isPartial bool // the round skips segments, so it removes only superseded and aborted records; see hurry.go
 }
@@ -117,7 +119,7 @@ func (f *filter) control(b batch.Batch) (batch.Batch, error) {
 		return b, nil
 	case b.RecordCount() == 0:
 		return nil, nil
-	case isMarker && f.hasEarlyHorizon(b):
+	case isMarker && (f.hasEarlyHorizon(b) || f.hasStrayHorizon(b)):
 	case needed || !isMarker || b.HasDeleteHorizon() && !f.hasExpired(b):
 		return b, nil
 	case b.HasDeleteHorizon():
@@ -132,7 +134,13 @@ func (f *filter) control(b batch.Batch) (batch.Batch, error) {
 }
 
 func (f *filter) hasExpired(b batch.Batch) bool {
-	return b.HasDeleteHorizon() && b.BaseTimestamp() <= f.expired && b.LastOffset() < f.removable
+	return b.HasDeleteHorizon() && f.old.IsOld(b.BaseTimestamp()-f.age) && b.LastOffset() < f.removable
+}
+
+// hasStrayHorizon reports whether a batch got its horizon before the machine had its time. That horizon might never
+// pass, so the batch gets a new one.
+func (f *filter) hasStrayHorizon(b batch.Batch) bool {
+	return b.HasDeleteHorizon() && f.old.IsStray(b.BaseTimestamp()-f.age)
 }
 
 // hasEarlyHorizon reports whether a dirty batch has a horizon already, as one from another copy of the
@@ -158,6 +166,7 @@ func (f *filter) data(b batch.Batch) (batch.Batch, error) {
 	if horizon && last < f.from {
 		f.unmapped, horizon = true, false
 	}
+	horizon = horizon || (s.tombstones && f.hasStrayHorizon(b))
 	if s.count == b.RecordCount() && !horizon {
 		return b, nil
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/basics/clock"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -42,6 +43,8 @@ type Log interface {
 	CheckEpoch(b batch.Batch) error
 	// Modified returns when the file of a segment was last appended to.
 	Modified(s *segment.Segment) (time.Time, error)
+	// RenewStrayTimes sets that time to the present for each segment in which it is stray.
+	RenewStrayTimes(cutoff clock.Cutoff)
 	// Flushes returns a number that changes whenever appends to any log of the store are flushed.
 	Flushes() int64
 	// Roll begins a new segment, unless the active one is empty.

@@ -7,6 +7,8 @@ import (
 	"hash/crc32"
 	"slices"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/basics/clock"
 )
 
 // Each node of a cluster cleans its own copy of a log, and a reader may move from one node to another.
@@ -29,10 +31,10 @@ const (
 	marksMax = 4 * marksPerAge
 )
 
-// settled returns the offset below which the log was clean at a time.
-func (p progress) settled(then int64) (offset int64) {
+// settled returns the offset below which the log was clean at a cutoff.
+func (p progress) settled(then clock.Cutoff) (offset int64) {
 	for _, m := range p {
-		if m.time <= then {
+		if then.IsOld(m.time) {
 			offset = m.offset
 		}
 	}
@@ -40,12 +42,12 @@ func (p progress) settled(then int64) (offset int64) {
 }
 
 // with returns the progress of a log that is now clean below m.offset, which may be lower than before.
-// The time then is one TombstoneAge ago.
-func (p progress) with(m mark, then int64, age time.Duration) progress {
+// The cutoff then is that of TombstoneAge.
+func (p progress) with(m mark, then clock.Cutoff, age time.Duration) progress {
 	if i := slices.IndexFunc(p, func(old mark) bool { return old.offset >= m.offset }); i >= 0 {
 		return append(p[:i:i], mark{m.offset, p[i].time})
 	}
-	for len(p) > 1 && (p[1].time <= then || len(p) >= marksMax) {
+	for len(p) > 1 && (then.IsOld(p[1].time) || len(p) >= marksMax) {
 		p = p[1:]
 	}
 	if n := len(p); n > 1 && m.time-p[n-2].time < age.Milliseconds()/marksPerAge {
@@ -175,7 +177,7 @@ func (c *Cleaner) noteCleaned(ctx context.Context, t *Target) error {
 		return err
 	}
 	age := t.Policy.withDefaults().TombstoneAge
-	s.marks = s.marks.with(mark{offset, c.clock.Now()}, c.clock.Ago(age), age)
+	s.marks = s.marks.with(mark{offset, c.clock.Now()}, c.clock.Cutoff(age), age)
 	return t.Log.SetProgress(ctx, s.encode())
 }
 
@@ -196,7 +198,7 @@ func (c *Cleaner) progress(t *Target) (p stored, offset int64, err error) {
 // has it clean still.
 func (c *Cleaner) Settled(t Target) (int64, error) {
 	p, offset, err := c.progress(&t)
-	return min(offset, p.marks.settled(c.clock.Ago(t.Policy.withDefaults().TombstoneAge))), err
+	return min(offset, p.marks.settled(c.clock.Cutoff(t.Policy.withDefaults().TombstoneAge))), err
 }
 
 // removable returns the offset below which a round may remove the tombstones and markers whose horizon

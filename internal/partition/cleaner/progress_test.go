@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/basics/clock"
 )
 
 // TestProgress_Model compares the marks with the whole history of the first dirty offset. The settled
@@ -24,8 +26,8 @@ func TestProgress_Model(t *testing.T) {
 		case n < 100:
 			offset += 1 + random.Int64N(9)
 		}
-		p, history = decodeStored(stored{marks: p.with(mark{offset, now}, now-age, age*time.Millisecond)}.encode()).marks, append(history, offset)
-		if got := p.settled(now - age); got > lowest(age) || now > 2*age && got < lowest(age+age/marksPerAge) {
+		p, history = decodeStored(stored{marks: p.with(mark{offset, now}, clock.At(now-age), age*time.Millisecond)}.encode()).marks, append(history, offset)
+		if got := p.settled(clock.At(now - age)); got > lowest(age) || now > 2*age && got < lowest(age+age/marksPerAge) {
 			t.Fatalf("at %d ms the settled offset is %d, want %d to %d; marks: %v", now, got, lowest(age+age/marksPerAge), lowest(age), p)
 		}
 		if size := len(stored{marks: p}.encode()); size > ProgressBytesMax {

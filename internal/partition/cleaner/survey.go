@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/clock"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 )
 
@@ -60,13 +62,14 @@ func (c *Cleaner) survey(t *Target, s *State, active bool) (v survey, err error)
 	v.bound = min(v.sealed, s.Stable)
 	v.limit = v.bound
 	if lag := t.Policy.LagMin; lag > 0 {
-		old := c.clock.Ago(lag)
+		cutoff := c.clock.Cutoff(lag)
+		t.Log.RenewStrayTimes(cutoff)
 		for i := s.below(v.from+1) - 1; i < len(s.Segments) && s.Segments[i].Base < v.limit; i++ {
-			newest, err := c.newestTime(t.Log, s.Segments[i])
+			isOld, err := c.isOld(t.Log, s.Segments[i], cutoff)
 			if err != nil {
 				return v, err
 			}
-			if newest > old {
+			if !isOld {
 				v.limit = s.Segments[i].Base
 			}
 		}
@@ -128,13 +131,18 @@ func firstTime(s *segment.Segment) (int64, error) {
 	return segment.FirstTimestamp(h.File, s.Size())
 }
 
-// newestTime returns the greatest timestamp of a segment, in ms.
-func (c *Cleaner) newestTime(l Log, s *segment.Segment) (int64, error) {
+// isOld reports whether every record of a segment has reached an age.
+func (c *Cleaner) isOld(l Log, s *segment.Segment, cutoff clock.Cutoff) (bool, error) {
 	times, err := s.Times()
 	if err != nil {
-		return 0, err
+		return false, err
 	}
-	return c.orModified(l, s, times.Max.Timestamp)
+	newest := times.Max.Timestamp
+	if cutoff.IsDoubtful(newest) {
+		newest = batch.None
+	}
+	newest, err = c.orModified(l, s, newest)
+	return err == nil && cutoff.IsOld(newest), err
 }
 
 // orModified returns a timestamp of a segment or, if that is not credible, the time of its file.

@@ -34,7 +34,7 @@ const ClockFile = datadir.ClockFile
 
 // clockInterval is how often ClockFile is written. After a crash, up to this much time in use
 // may count as not in use.
-const clockInterval = 10 * time.Minute
+const clockInterval = clock.SaveInterval
 
 // clockSlack is how old ClockFile may be at a clean close: the clock ignores a gap of this
 // length.

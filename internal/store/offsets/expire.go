@@ -5,6 +5,8 @@ import (
 	"errors"
 	"math"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/basics/clock"
 )
 
 // ExpireOptions of Expire.
@@ -27,13 +29,14 @@ type ExpireOptions struct {
 // partition.
 //
 // The age of an offset counts from its commit or, if that was later, from when the group lost
-// its last member.
+// its last member. If the machine lacked the time then, the age counts from the first call after the time has come.
 func (s *Store) Expire(ctx context.Context, o ExpireOptions) (n int, err error) {
-	e := expiry{ExpireOptions: o, now: s.o.Now().UnixMilli(), old: math.MinInt64, half: math.MinInt64, emptied: s.o.Ago(emptyAgeMax), ago: s.o.Ago}
+	never := clock.At(math.MinInt64)
+	e := expiry{ExpireOptions: o, now: s.o.Now().UnixMilli(), old: never, half: never, emptied: s.o.Cutoff(emptyAgeMax), cutoff: s.o.Cutoff}
 	if retention := s.o.Retention; retention > 0 {
-		e.old = s.o.Ago(retention)
-		e.half = s.o.Ago(retention / 2)
-		e.emptied = s.o.Ago(min(retention, emptyAgeMax))
+		e.old = s.o.Cutoff(retention)
+		e.half = s.o.Cutoff(retention / 2)
+		e.emptied = s.o.Cutoff(min(retention, emptyAgeMax))
 	}
 	for p := range s.present() {
 		names, failed := s.names(ctx, p, e.concerns)
@@ -55,16 +58,14 @@ const emptyAgeMax = 10 * time.Minute
 type expiry struct {
 	ExpireOptions
 	now int64 // ms
-	// old and half are the times in ms at which an offset was committed that has reached the
-	// retention, or half of it.
-	old, half int64
-	emptied   int64 // the same for emptyAgeMax
-	ago       func(time.Duration) int64
+	// The cutoffs for the retention, for half of it, and for emptyAgeMax.
+	old, half, emptied clock.Cutoff
+	cutoff             func(time.Duration) clock.Cutoff
 }
 
 // concerns reports whether something of a group may expire.
 func (x *expiry) concerns(g *groupState) bool {
-	return g.any(func(e *entry) bool { return x.expired(e) || x.ages(e) }) || x.empty(g)
+	return g.any(func(e *entry) bool { return x.expired(e) || x.ages(e) }) || x.empty(g) || x.hasStrayState(g)
 }
 
 // kept reports whether a group still reads a topic.
@@ -82,11 +83,26 @@ func (x *expiry) reads(g *groupState, topic string) bool {
 	return x.Reads != nil && x.Reads(g.name, topic)
 }
 
-// ages reports whether an offset is to be committed again for its reader. This is not done
+// ages reports whether an offset is to be committed again, for its reader or because its time is stray. This is not done
 // for an offset with its own time to expire.
 func (x *expiry) ages(e *entry) bool {
 	v := &e.committed
-	return e.isCommitted() && e.pending == nil && v.expireMs < 0 && v.commitMs <= x.half && x.reads(e.topic.group, e.topic.name)
+	if !e.isCommitted() || e.pending != nil || v.expireMs >= 0 {
+		return false
+	}
+	return x.renews(x.old, v.commitMs) || (x.half.IsOld(v.commitMs) && x.reads(e.topic.group, e.topic.name))
+}
+
+// renews reports whether a time is to be replaced with the present one.
+func (x *expiry) renews(c clock.Cutoff, ms int64) bool { return c.IsStray(ms) && !c.IsStray(x.now) }
+
+// hasStrayState reports whether a group has lost its last member at a stray time.
+func (x *expiry) hasStrayState(g *groupState) bool {
+	c, cutoff := g.records.classic, x.old
+	if len(g.topics) == 0 {
+		cutoff = x.emptied
+	}
+	return c != nil && c.members == 0 && c.stateMs >= 0 && x.renews(cutoff, c.stateMs)
 }
 
 // expired reports whether an offset is too old.
@@ -97,13 +113,17 @@ func (x *expiry) expired(e *entry) bool {
 	}
 	if v.expireMs >= 0 {
 		const longest = 100 * 365 * 24 * time.Hour // a Duration overflows at 292 years
-		return v.commitMs <= x.ago(time.Duration(min(v.expireMs-v.commitMs, longest.Milliseconds()))*time.Millisecond)
+		return x.cutoff(time.Duration(min(v.expireMs-v.commitMs, longest.Milliseconds())) * time.Millisecond).IsOld(v.commitMs)
 	}
-	base := v.commitMs
-	if c := g.records.classic; c != nil && c.protocolType != "" && c.members == 0 {
-		base = max(base, c.stateMs)
+	if c := g.records.classic; c != nil && c.protocolType != "" && c.members == 0 && !c.isOld(x.old) {
+		return false
 	}
-	return base <= x.old
+	return x.old.IsOld(v.commitMs)
+}
+
+// isOld reports whether the last change of a group's state has reached an age, or has no known time.
+func (c *classicGroup) isOld(cutoff clock.Cutoff) bool {
+	return c.stateMs < 0 || cutoff.IsOld(c.stateMs)
 }
 
 // empty reports whether a group has only records of its own, no members, and lost its last
@@ -113,13 +133,16 @@ func (x *expiry) empty(g *groupState) bool {
 	if g.records.memberCount() != 0 || g.transactions > 0 || len(g.topics) > 0 || g.records.hasShareState() {
 		return false
 	}
-	return g.records.classic == nil || g.records.classic.stateMs <= x.emptied
+	return g.records.classic == nil || g.records.classic.isOld(x.emptied)
 }
 
 // choose deletes what expires of a group, and the group itself with the last of it.
 func (x *expiry) choose(g *groupState, r *rewrite) {
 	if _, changing := r.changing[g.name]; changing { // a member may be joining
 		return
+	}
+	if x.hasStrayState(g) {
+		r.renewState(g, x.now)
 	}
 	stays := false
 	r.deleteEntries(g, func(e *entry) bool {

@@ -66,6 +66,23 @@ func (r *rewrite) recommit(e *entry, offset, at int64) {
 	r.count++
 }
 
+// renewState writes the record of a classic group again, with a time in ms for its last change.
+func (r *rewrite) renewState(g *groupState, at int64) {
+	c, err := grouprecord.ReadClassic(g.records.current[recordID{typ: grouprecord.TypeClassic}].value)
+	if err != nil { // The new record would lack what could not be read.
+		return
+	}
+	r.more = r.more || r.full()
+	if r.more {
+		return
+	}
+	c.StateMs = at
+	r.w.Key = grouprecord.AppendKey(r.w.Key[:0], grouprecord.TypeClassic, g.name)
+	r.w.Value = grouprecord.AppendClassic(r.w.Value[:0], &c)
+	r.w.Add(r.at, r.w.Key, r.w.Value)
+	r.count++
+}
+
 // deleteEntries deletes the entries of a group that chosen is true of, until the batch is
 // full.
 func (r *rewrite) deleteEntries(g *groupState, chosen func(*entry) bool) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/clock"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
 	"github.com/oncelog/oncelog/log"
@@ -41,9 +42,8 @@ type Options struct {
 	Retention        time.Duration    // of offsets, for Expire; 0: no limit
 	StateRecords     int              // smallest number of records that Trim leaves in a partition; 0: 30 000
 	Now              func() time.Time // nil: time.Now
-	// Ago returns the wall time in ms before which something is older than age. It counts
-	// running time only; see clock.Clock. nil: by Now.
-	Ago func(age time.Duration) int64
+	// Cutoff decides what has reached an age; see clock.Clock. nil: by Now.
+	Cutoff func(age time.Duration) clock.Cutoff
 	// MayUseReserve reports whether the records of members may use the reserve of a full disk. nil: never.
 	MayUseReserve func() bool
 	// Scan is for a store that may be opened for a single call. If the first call that needs a
@@ -67,8 +67,8 @@ func (o Options) withDefaults() Options {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	if o.Ago == nil {
-		o.Ago = func(age time.Duration) int64 { return o.Now().Add(-age).UnixMilli() }
+	if o.Cutoff == nil {
+		o.Cutoff = func(age time.Duration) clock.Cutoff { return clock.At(o.Now().Add(-age).UnixMilli()) }
 	}
 	return o
 }

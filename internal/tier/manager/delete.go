@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/tier"
@@ -41,10 +42,33 @@ func (m *Manager) others(ctx context.Context, s tier.Session) (*tier.Others, err
 	return others, s.Fence(ctx)
 }
 
+// due returns the retired segments whose delay is over. It begins the delay again for those with a stray time.
+func (d *deleter) due(ctx context.Context) ([]tier.Entry, error) {
+	m := d.m
+	cutoff := m.o.Clock.Cutoff(m.o.DeleteDelay)
+	if cutoff.IsSimple() {
+		return m.o.Table.Retired(cutoff.Certain)
+	}
+	var due []tier.Entry
+	err := m.state.update(ctx, func(int64) (renewed []tier.Record, _ error) {
+		retired, err := m.o.Table.Retired(math.MaxInt64)
+		for _, e := range retired {
+			if cutoff.IsOld(e.Retired) {
+				due = append(due, e)
+			} else if cutoff.IsStray(e.Retired) && len(renewed) < retireCount {
+				e.Retired = m.now()
+				renewed = append(renewed, e.Record())
+			}
+		}
+		return renewed, err
+	})
+	return due, err
+}
+
 // run deletes the retired segments that no restore point needs, once the delay is over.
 func (d *deleter) run(ctx context.Context, all bool) error {
 	m := d.m
-	due, err := m.o.Table.Retired(m.o.Clock.Ago(m.o.DeleteDelay))
+	due, err := d.due(ctx)
 	if err != nil || len(due) == 0 {
 		return err
 	}

@@ -196,8 +196,15 @@ func (j *judge) retire(ctx context.Context, names []tier.Name) error {
 // the put of a failed upload may arrive late.
 func (j *judge) forgetDeletions(ctx context.Context) error {
 	m, done := j.m, maps.Clone(j.deletions)
-	old := m.o.Clock.Ago(m.o.DeleteDelay)
-	maps.DeleteFunc(done, func(_ storage.TopicID, at int64) bool { return at > old })
+	cutoff := m.o.Clock.Cutoff(m.o.DeleteDelay)
+	for _, topic := range slices.SortedFunc(maps.Keys(done), tier.CompareTopics) {
+		if cutoff.IsStray(done[topic]) {
+			if err := m.state.write(ctx, tier.Deletion(topic, m.now())); err != nil {
+				return err
+			}
+		}
+	}
+	maps.DeleteFunc(done, func(_ storage.TopicID, at int64) bool { return !cutoff.IsOld(at) })
 	for n := range j.listed {
 		delete(done, n.Key.Topic)
 	}

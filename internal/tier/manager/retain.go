@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/oncelog/oncelog/internal/basics/clock"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/tier"
@@ -98,23 +99,42 @@ func (m *Manager) retained(p partition, start int64) (_ int64, err error) {
 			excess += s.Bytes
 		}
 	}
-	now, bySize := m.now(), true // the first segment that size keeps ends what size removes
+	cutoff := m.o.Clock.Cutoff(c.RetentionAge)
+	bySize := true // the first segment that size keeps ends what size removes
 	for offset := int64(-1); start < local; {
 		e, found, err := m.o.Table.Entry(p.key, offset)
 		if !found {
 			return start, err
 		}
-		newest := e.MaxTimestamp
-		if !segment.IsCredible(newest, now) {
-			newest = e.Uploaded
+		old := false
+		if c.RetentionAge > 0 {
+			if old, err = m.isOlder(e, cutoff); err != nil {
+				return start, err
+			}
 		}
 		bySize = bySize && excess >= e.Size
-		if old := c.RetentionAge > 0 && newest < m.o.Clock.Ago(c.RetentionAge); e.Next > start && !bySize && !old {
+		if e.Next > start && !bySize && !old {
 			break
 		}
 		offset, start, excess = e.Next, max(start, e.Next), excess-e.Size
 	}
 	return start, nil
+}
+
+// isOlder reports whether every record of a segment has exceeded an age. If its greatest timestamp is not credible or
+// doubtful, it uses the time of the upload. If that is stray, it uses the upload of a later segment.
+func (m *Manager) isOlder(e tier.Entry, cutoff clock.Cutoff) (bool, error) {
+	if segment.IsCredible(e.MaxTimestamp, m.now()) && !cutoff.IsDoubtful(e.MaxTimestamp) {
+		return e.MaxTimestamp < cutoff.Certain, nil
+	}
+	for cutoff.IsStray(e.Uploaded) {
+		later, found, err := m.o.Table.Entry(e.Key, e.Next)
+		if !found {
+			return false, err
+		}
+		e = later
+	}
+	return cutoff.IsOlder(e.Uploaded), nil
 }
 
 // findGap returns an error if records of a partition are neither on the disk nor in the table.

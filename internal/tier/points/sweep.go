@@ -93,10 +93,11 @@ func (w *sweeper) note(n Name, p *point) {
 // next one, so its age counts from then. Ages are running time, so a step of the clock expires nothing.
 // The newest point never expires.
 func expired(names []Name, ages *clock.Clock, retention time.Duration) (gone []Name) {
-	times, old, sparse := orderedTimes(names, ages.Time()), ages.Ago(retention), ages.Ago(denseAge)
+	old, sparse := ages.Cutoff(retention), ages.Cutoff(denseAge)
+	times := orderedTimes(names, ages.Time(), func(ms int64) bool { return old.IsStray(ms) || sparse.IsStray(ms) })
 	for i, n := range names[:max(len(names)-1, 0)] {
 		lastOfPeriod := !names[i+1].Time.Truncate(denseAge).Equal(n.Time.Truncate(denseAge))
-		if replaced := times[i+1].UnixMilli(); replaced < old || replaced < sparse && !lastOfPeriod {
+		if replaced := times[i+1].UnixMilli(); old.IsOlder(replaced) || (sparse.IsOlder(replaced) && !lastOfPeriod) {
 			gone = append(gone, n)
 		}
 	}
@@ -104,12 +105,12 @@ func expired(names []Name, ages *clock.Clock, retention time.Duration) (gone []N
 }
 
 // orderedTimes returns the times of some points, corrected for a clock that was wrong: no point is older
-// than the one before it, and a point from the future is as old as the next one.
-func orderedTimes(names []Name, now time.Time) []time.Time {
+// than the one before it, and a point with a future or stray time is as old as the next one.
+func orderedTimes(names []Name, now time.Time, isStray func(ms int64) bool) []time.Time {
 	times := make([]time.Time, len(names))
 	var latest time.Time
 	for i, n := range names {
-		if !n.Time.After(now) {
+		if !n.Time.After(now) && !isStray(n.Time.UnixMilli()) {
 			if n.Time.After(latest) {
 				latest = n.Time
 			}
@@ -234,10 +235,10 @@ func (w *sweeper) deleteUnheld(ctx context.Context, s tier.Session, listed, poin
 	if err != nil {
 		return nil, err
 	}
-	lapsed := w.ages.Ago(holdAge)
+	lapsed := w.ages.Cutoff(holdAge)
 	for _, h := range others.Points {
 		held, own := parseName(s.History, h.Point)
-		if !own || h.Renewed < lapsed {
+		if !own || lapsed.IsOlder(h.Renewed) {
 			continue
 		}
 		points = slices.DeleteFunc(points, func(n Name) bool { return n == held })
