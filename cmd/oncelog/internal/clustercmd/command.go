@@ -200,7 +200,25 @@ func (o *operator) upgrade(ctx context.Context) error {
 	o.Out.Int("level_before", int64(o.status.Level))
 	o.Out.Int("level", int64(level))
 	o.Out.End()
+	for _, text := range olderNodes(o.status) {
+		fmt.Fprintf(o.Stderr, "oncelog: %s\n", text)
+	}
 	return nil
+}
+
+// olderNodes returns a sentence for each node that supports a lower feature level than another one.
+func olderNodes(s cluster.Status) (list []string) {
+	highest := 0
+	for _, m := range s.Members {
+		highest = max(highest, m.LevelMax)
+	}
+	for _, m := range s.Members {
+		if m.LevelMax < highest {
+			list = append(list, fmt.Sprintf("node %d runs %s, which supports only level %d; upgrade it, and run this command again for level %d",
+				m.Node, ui.InertLine(m.Version), m.LevelMax, highest))
+		}
+	}
+	return list
 }
 
 // refusal returns the error for a code, in the words of the broker if it has any.

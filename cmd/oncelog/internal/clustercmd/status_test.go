@@ -31,3 +31,20 @@ func TestProblems_DamageOnEveryNode(t *testing.T) {
 		}
 	}
 }
+
+func TestProblems_OneProcedure(t *testing.T) {
+	got := Problems(cluster.Status{Waiting: "node 1 waits; run 'oncelog cluster detach'", Members: []cluster.MemberStatus{{Node: 1, Damaged: 1}}})
+	if strings.Count(strings.Join(got, "\n"), "cluster detach") != 1 {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestOlderNodes_NamesWhatKeepsTheLevelDown(t *testing.T) {
+	members := []cluster.MemberStatus{{Node: 1, LevelMax: 4}, {Node: 2, LevelMax: 3, Version: "0.8.0"}}
+	if got := olderNodes(cluster.Status{Members: members}); len(got) != 1 || !strings.HasPrefix(got[0], "node 2 runs 0.8.0") {
+		t.Errorf("got %q", got)
+	}
+	if got := olderNodes(cluster.Status{Members: members[1:]}); got != nil {
+		t.Errorf("got %q for nodes of one release", got)
+	}
+}
