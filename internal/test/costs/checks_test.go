@@ -25,7 +25,7 @@ func TestCheckGrowth(t *testing.T) {
 	} {
 		var usual, large counts
 		usual[c.column], large[c.column] = c.usual, c.large
-		if v := checkGrowth(c.needs, partitions, usual, large); (v != verdict{}) != c.fails {
+		if v := c.needs.checkGrowth(partitions, usual, large); (v != verdict{}) != c.fails {
 			t.Errorf("%s: the verdict is %q", c.name, v)
 		}
 	}
@@ -36,7 +36,7 @@ func TestCheckChange(t *testing.T) {
 		before, now int64
 		want        string
 	}{{100, 125, ""}, {100, 126, "risen"}, {1, 2, "risen"}, {0, 1, "risen"}, {100, 80, ""}, {100, 79, "fallen"}, {100, unknown, ""}} {
-		got := checkChange(counts{flushes: c.before}, counts{flushes: c.now}, changeMax).String()
+		got := needs{}.checkChange(counts{flushes: c.before}, counts{flushes: c.now}, changeMax).String()
 		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("from %d to %d flushes: the verdict is %q, want %q", c.before, c.now, got, c.want)
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -22,10 +23,14 @@ type clusterOperation struct {
 	run func(c *trio) counts
 }
 
+// catchingUp is the noise of nodes that catch up. How many entries share a write depends on the time, and each round
+// leaves a longer Raft log to read.
+var catchingUp = counts{flushes: 12, read: 1 << 20, written: 64 << 10}
+
 var clusterOperations = []clusterOperation{
 	{name: "three nodes: an append", run: func(c *trio) counts { return c.count(c.appendOne) }},
 	{name: "three nodes: a commit", run: func(c *trio) counts { return c.count(c.commit) }},
-	{name: "three nodes: a restart of a follower", needs: needs{touches: everything}, run: func(c *trio) counts {
+	{name: "three nodes: a restart of a follower", needs: needs{touches: everything, noise: catchingUp}, run: func(c *trio) counts {
 		follower := c.nodes[(c.leader+1)%3]
 		return c.count(func() {
 			check(follower.Close(ctx))
@@ -33,7 +38,7 @@ var clusterOperations = []clusterOperation{
 			c.appendOne()
 		})
 	}},
-	{name: "three nodes: a change of leader", needs: needs{touches: everything}, run: func(c *trio) counts {
+	{name: "three nodes: a change of leader", needs: needs{touches: everything, noise: catchingUp}, run: func(c *trio) counts {
 		return c.count(func() {
 			check(c.nodes[c.leader].Transfer(ctx, (c.leader+1)%3))
 			c.term++
@@ -95,6 +100,9 @@ type trio struct {
 	topics int   // that the operations have created
 }
 
+// timedFiles are the files that a node writes whenever it pauses, so that their counts depend on the time.
+var timedFiles = []string{filepath.Join(dir, "oncelog.node"), filepath.Join(dir, "oncelog.raft", "end")}
+
 // member is a node with its disk and its address, which outlive a restart.
 type member struct {
 	*cluster.Node
@@ -112,7 +120,7 @@ func (c *trio) start(p *sample) {
 		if i == 0 {
 			files = p.files.KillClone()
 		}
-		m := &member{id: i, disk: &disk{MemFS: files}, socket: must(net.Listen("tcp", "127.0.0.1:0"))}
+		m := &member{id: i, disk: &disk{MemFS: files, ignored: timedFiles}, socket: must(net.Listen("tcp", "127.0.0.1:0"))}
 		c.nodes[i], c.peers[i] = m, m.socket.Addr().String()
 	}
 	for _, m := range c.nodes {

@@ -179,7 +179,7 @@ func (s section) median(t *testing.T, p *pair) (costs [2]counts, ok bool) {
 }
 
 func (s section) growth(p *pair, costs [2]counts) verdict {
-	return checkGrowth(s.needs, p[0].shape.grows, costs[0], costs[1])
+	return s.checkGrowth(p[0].shape.grows, costs[0], costs[1])
 }
 
 // judge makes both checks. The order of goroutines can still change a count a little, so it reports only the counts
@@ -204,7 +204,7 @@ func (s section) judge(t *testing.T, p *pair, recorded table) {
 		}
 		confirm(&growth, s.growth(p, costs))
 		for i, r := range rows {
-			confirm(&changes[i], checkChange(recorded[r], costs[i], changeMax))
+			confirm(&changes[i], s.checkChange(recorded[r], costs[i], changeMax))
 		}
 		if growth == (verdict{}) && changes == ([2]verdict{}) {
 			if attempt > 0 {
@@ -234,7 +234,7 @@ func (s section) record(t *testing.T, p *pair, recorded table) {
 	s.reportGrowth(t, p, s.growth(p, costs))
 	for i, r := range s.rows(p) {
 		before, ok := recorded[r]
-		if !ok || checkChange(before, costs[i], 1.05) != (verdict{}) {
+		if !ok || s.checkChange(before, costs[i], 1.05) != (verdict{}) {
 			recorded[r] = costs[i]
 		}
 	}
@@ -256,7 +256,7 @@ func (s section) compare(t *testing.T, p *pair, recorded, found table) {
 	}
 	for i, r := range rows {
 		found[r] = costs[i]
-		if v := checkChange(costs[i], recorded[r], 2); v != (verdict{}) {
+		if v := s.checkChange(costs[i], recorded[r], 2); v != (verdict{}) {
 			fmt.Printf("since then:  %v: %v\n", r, v)
 		}
 	}

@@ -2,7 +2,9 @@ package costs
 
 import (
 	"io/fs"
+	"os"
 	"runtime"
+	"slices"
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog"
@@ -11,6 +13,8 @@ import (
 // disk is a file system in memory that counts its calls, its flushes and its bytes.
 type disk struct {
 	*oncelog.MemFS
+	ignored []string // the names of files that are not counted
+
 	calls, flushes, read, written atomic.Int64
 	mapped                        atomic.Int64 // the memory that MemFS has allocated for mappings, which a real file system does not need
 }
@@ -34,13 +38,13 @@ func (d *disk) flush() {
 	d.flushes.Add(1)
 }
 
-func (d *disk) Open(name string) (oncelog.File, error) { return d.wrap(d.call().Open(name)) }
+func (d *disk) Open(name string) (oncelog.File, error) { return d.OpenFile(name, os.O_RDONLY, 0) }
 
 func (d *disk) OpenFile(name string, flag int, perm fs.FileMode) (oncelog.File, error) {
-	return d.wrap(d.call().OpenFile(name, flag, perm))
-}
-
-func (d *disk) wrap(f oncelog.File, err error) (oncelog.File, error) {
+	if slices.Contains(d.ignored, name) {
+		return d.MemFS.OpenFile(name, flag, perm)
+	}
+	f, err := d.call().OpenFile(name, flag, perm)
 	if err != nil {
 		return nil, err
 	}

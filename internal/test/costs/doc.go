@@ -29,7 +29,7 @@
 //
 // A cluster of one node runs in the same way. Three nodes need sockets, and therefore real time. Heartbeats, elections
 // and checkpoints then add work at random, so these rows have only the counts of the file system, and the least of
-// several rounds.
+// several rounds. They leave out the two files that a node writes whenever it pauses.
 //
 // # What it cannot see
 //

@@ -25,6 +25,7 @@ const (
 	oneFile      = "One file has the recovery points of all partitions."
 	searchByTime = "A search by time reads up to 1 MiB from the position that the index gives, and never more."
 	erasure      = "The erasure that follows overwrites what the journal has had since the last one."
+	sealing      = "The last segment is sealed first, which writes its indexes and the state of its producers."
 )
 
 const bulkSize = "The topic has a tenth of the size in megabytes."
@@ -33,7 +34,7 @@ const bulkSize = "The topic has a tenth of the size in megabytes."
 var operations = []operation{
 	{name: "Open", needs: needs{touches: everything}, run: open},
 	{name: "Open after a kill", needs: needs{touches: everything}, run: openAfterKill},
-	{name: "Close after a commit", needs: needs{touches: allPartitions, lists: producers}, run: func(s *site) {
+	{name: "Close after a commit", needs: needs{touches: allPartitions, lists: producers, why: "Close writes the state of all producers of a partition that has changed."}, run: func(s *site) {
 		s.commit()
 		s.count(s.close)
 	}},
@@ -149,7 +150,10 @@ var operations = []operation{
 		defer r.Close()
 		s.repeat(20, func() {
 			s.appendOne()
-			must(r.Next(ctx))
+			for _, err := range r.Follow(ctx) {
+				check(err)
+				break
+			}
 		})
 	}},
 	{name: "100 fetches of a new record", run: func(s *site) {
@@ -183,14 +187,14 @@ var operations = []operation{
 	}},
 
 	{name: "creating a topic", run: createTopic},
-	{name: "deleting a small topic", needs: needs{lists: allPartitions, why: erasure}, run: func(s *site) { deleteTopic(s, bills) }},
-	{name: "deleting the large topic", needs: needs{touches: partitions | segments, lists: otherPartitions | groups, why: erasure}, run: func(s *site) { deleteTopic(s, orders) }},
-	{name: "retention of all records", needs: needs{touches: partitions | segments, lists: otherPartitions | producers | aborts, why: erasure}, run: func(s *site) {
+	{name: "deleting a small topic", needs: needs{lists: allPartitions, why: oneFile + "\n" + erasure}, run: func(s *site) { deleteTopic(s, bills) }},
+	{name: "deleting the large topic", needs: needs{touches: partitions | segments, lists: otherPartitions | groups, why: "Each group loses its offsets.\n" + erasure}, run: func(s *site) { deleteTopic(s, orders) }},
+	{name: "retention of all records", needs: needs{touches: partitions | segments, lists: otherPartitions | producers | aborts, why: sealing + "\n" + erasure}, run: func(s *site) {
 		check(s.store.AlterTopic(ctx, orders, oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionAge: time.Minute}))
 		s.countWithMinutes(6, func() {})
 		expect("records", scan(s.store), 0)
 	}},
-	{name: "compaction of one partition", needs: needs{touches: segments | records, lists: otherPartitions}, run: func(s *site) {
+	{name: "compaction of one partition", needs: needs{touches: segments | records, lists: otherPartitions, why: "Compaction first empties the journal, and so visits the partitions that have used it."}, run: func(s *site) {
 		check(s.store.AlterTopic(ctx, orders, oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
 		s.count(func() { must(s.store.Compact(ctx, first, oncelog.CompactOptions{Active: true})) })
 		expect("records were removed", scan(s.store) < s.sample.records, true)

@@ -50,14 +50,6 @@ func (c counts) minus(before counts) counts {
 	return c
 }
 
-// exceeds reports whether a count is more than factor times another, and the difference is more than noise.
-func exceeds(column int, count int64, factor float64, other int64) bool {
-	if count == unknown || other == unknown {
-		return false
-	}
-	return float64(count) > factor*float64(other) && count-other > columns[column].noise
-}
-
 const (
 	larger    = 10   // the factor between the two sizes of a shape
 	growthMax = 1.5  // of a count that should not grow. It leaves room for the further steps of a search.
@@ -68,21 +60,30 @@ const (
 type needs struct {
 	touches parts  // every count may grow with these
 	lists   parts  // only bytes and allocations may grow with these, as when one file names all partitions
+	noise   counts // what the operation adds to the noise of each column
 	why     string // explains in the file what is not obvious
+}
+
+// exceeds reports whether a count is more than factor times another, and the difference is more than noise.
+func (n needs) exceeds(column int, count int64, factor float64, other int64) bool {
+	if count == unknown || other == unknown {
+		return false
+	}
+	return float64(count) > factor*float64(other) && count-other > columns[column].noise+n.noise[column]
 }
 
 // verdict has a complaint about each column, or "".
 type verdict [columnCount]string
 
 // checkGrowth complains about the counts that grow by more than is declared, for a shape that grows in some parts.
-func checkGrowth(n needs, grows parts, usual, large counts) (v verdict) {
+func (n needs) checkGrowth(grows parts, usual, large counts) (v verdict) {
 	for i, column := range columns {
 		factor := growthMax
 		isListed := column.isVolume && n.lists&grows != 0
 		if isListed || n.touches&grows != 0 {
 			factor *= larger
 		}
-		if usual[i] != unknown && exceeds(i, large[i], factor, usual[i]+column.step) {
+		if usual[i] != unknown && n.exceeds(i, large[i], factor, usual[i]+column.step) {
 			v[i] = fmt.Sprintf("%s grows from %d to %d, by more than %v times", column.name, usual[i], large[i], factor)
 		}
 	}
@@ -91,12 +92,12 @@ func checkGrowth(n needs, grows parts, usual, large counts) (v verdict) {
 
 // checkChange complains about the counts that are more than factor times what they were, or the reverse. A count that
 // has fallen would otherwise hide a later rise.
-func checkChange(before, now counts, factor float64) (v verdict) {
+func (n needs) checkChange(before, now counts, factor float64) (v verdict) {
 	for i, column := range columns {
 		switch {
-		case exceeds(i, now[i], factor, before[i]):
+		case n.exceeds(i, now[i], factor, before[i]):
 			v[i] = fmt.Sprintf("%s has risen from %d to %d", column.name, before[i], now[i])
-		case exceeds(i, before[i], factor, now[i]):
+		case n.exceeds(i, before[i], factor, now[i]):
 			v[i] = fmt.Sprintf("%s has fallen from %d to %d", column.name, before[i], now[i])
 		}
 	}
@@ -154,8 +155,8 @@ func (t table) format(sections []section) string {
 	fmt.Fprintf(&b, "# %-10s %s\n", "-", "not counted")
 	for _, s := range sections {
 		fmt.Fprintf(&b, "\n%s\n", s.name)
-		if s.why != "" {
-			fmt.Fprintf(&b, "  # %s\n", s.why)
+		for line := range strings.Lines(s.why) {
+			fmt.Fprintf(&b, "  # %s\n", strings.TrimSpace(line))
 		}
 		fmt.Fprintln(&b, heading)
 		for _, pair := range s.samples {
