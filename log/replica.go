@@ -131,7 +131,11 @@ func (l *Log) appendReplicaLocked(raw []byte, run *replicaRun, now int64) error 
 	if run.BaseOffset < end || run.BaseOffset > end && l.refusesGaps() {
 		return fmt.Errorf("%w: offset %d, the log ends at %d", ErrUnexpectedOffset, run.BaseOffset, end)
 	}
-	if latest, ok := l.epochs.Latest(); ok && run.LeaderEpoch >= 0 && run.LeaderEpoch < latest.Epoch {
+	latest, ok := l.epochs.Latest()
+	if run.committed && latest.Start >= end { // A cut can leave the epoch of its first batch, which then gives way.
+		latest, _ = l.epochs.At(end - 1)
+	}
+	if ok && run.LeaderEpoch >= 0 && run.LeaderEpoch < latest.Epoch {
 		return fmt.Errorf("%w: %d, the log is at %d", ErrStaleLeaderEpoch, run.LeaderEpoch, latest.Epoch)
 	}
 	// A segment begins where the previous one ends, so gaps are only inside files, as

@@ -7,6 +7,25 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 )
 
+// A node that undoes a copy keeps the epoch of the first batch that it cuts, and then applies its own older entries.
+func TestApply_EpochWithoutBatchGivesWay(t *testing.T) {
+	for epoch, wantFits := range map[int32]bool{2: false, 3: true, 4: true} {
+		b := newBed(t, Config{})
+		succeed(t, b.l.BeginEpoch(3))
+		b.append(plain(1, "x"))
+		succeed(t, b.l.BeginEpoch(5))
+		v := plain(1, "y")
+		v.Stamp(1, epoch)
+		fits, err := held{b.l}.Apply(t.Context(), v)
+		if fits != wantFits || (err == nil) != wantFits {
+			t.Errorf("a batch of epoch %d fits: %t, %v", epoch, fits, err)
+		}
+		if got := b.l.EpochFor(1); wantFits && got != epoch {
+			t.Errorf("a batch of epoch %d is in epoch %d", epoch, got)
+		}
+	}
+}
+
 // TestAppendReplica_Epochs checks that no batch may have an older leader epoch than the log or
 // the batches before it. Batches without an epoch are always valid.
 func TestAppendReplica_Epochs(t *testing.T) {
