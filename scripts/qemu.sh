@@ -13,7 +13,7 @@ fail() {
 # root directory of the machine, with busybox in it.
 prepare() {
 	local need missing=() as_root=()
-	command -v apt-get >/dev/null && [[ $(uname -m) == x86_64 ]] || fail "this script needs Debian on amd64, for the packages of its kernels"
+	[[ -n $(command -v apt-get) && $(uname -m) == x86_64 ]] || fail "this script needs Debian on amd64, for the packages of its kernels"
 	for need in qemu-system-x86_64=qemu-system-x86 "$@"; do
 		command -v "${need%=*}" >/dev/null || missing+=("${need#*=}")
 	done

@@ -2,16 +2,12 @@
 # Checks the supplied units in the virtual machine of systemd.sh. It stops and kills the broker, so do not run it elsewhere.
 set -u
 export PATH=/usr/local/bin:/usr/bin:/bin
+# shellcheck source=scripts/checks.sh
+source /checks.sh
 
-# check NAME COMMAND...: ends the run unless the command succeeds.
-check() {
-	if ! "${@:2}"; then
-		echo "--- FAIL: $1"
-		systemctl --no-pager status oncelog.service oncelog.socket
-		cat /broker.log
-		exit 1
-	fi
-	echo "--- PASS: $1"
+diagnose() {
+	systemctl --no-pager status oncelog.service oncelog.socket
+	cat /broker.log
 }
 
 property() { systemctl show --value --property "$1" oncelog; }

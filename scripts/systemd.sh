@@ -1,23 +1,27 @@
 #!/usr/bin/env bash
-# Boots the host's systemd in QEMU with the supplied units, and runs systemd-checks.sh there ("make systemd").
+# Boots the host's systemd in QEMU with the supplied units ("make systemd"). A plain machine runs systemd-checks.sh, and
+# a server with a late disk, a key, a fixed address and drop-ins runs systemd-server-checks.sh.
 #
 #   scripts/systemd.sh TAGS KERNEL_SERIES
 #
-# qemu.sh says what it needs. The output of the machine stays in bin/kernels/systemd.log.
+# qemu.sh says what it needs. The output of the machines stays in bin/kernels/systemd*.log.
 set -euo pipefail
 
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/qemu.sh
 source scripts/qemu.sh
+# shellcheck source=scripts/checks.sh
+source scripts/checks.sh
 
-prepare systemctl=systemd
+prepare systemctl=systemd openssl=openssl
 units=$root/etc/systemd/system
 mkdir -p "$units/oncelog.service.d" "$root"/{etc/default,run,usr/local/bin,var/lib,var/tmp}
 "${GO:-go}" build -tags "$1" -ldflags=-w -o "$work/" ./cmd/oncelog
-add_programs "$work/oncelog" bash systemctl /lib/systemd/systemd{,-executor} # Only newer versions have the executor.
+add_programs "$work/oncelog" bash install mount umount systemctl /lib/systemd/systemd{,-executor} # Only newer versions have the executor.
 mv "$root$work/oncelog" "$root/usr/local/bin/"
 cp cmd/oncelog/deploy/oncelog.{service,socket} "$units"
-cp scripts/systemd-checks.sh "$root"
+cp scripts/{checks,systemd-checks,systemd-server-checks}.sh "$root"
+cp CHANGELOG.md "$root/changelog"
 echo '127.0.0.1 localhost' >"$root/etc/hosts"
 echo 'ID=test' >"$root/etc/os-release"
 printf '[Manager]\nShowStatus=no\n' >"$root/etc/systemd/system.conf"
@@ -42,3 +46,28 @@ chmod +x "$root/init"
 
 unpack_kernel "$2"
 run_machine 10m "$out/systemd.log" -m 1024
+
+# The server has the drop-ins of the guide, and secrets that only root can read.
+secrets=$root/etc/oncelog
+mkdir -p "$secrets" "$root/disk" "$units/oncelog.socket.d"
+block docs/how-to/deploy.md ExecStart= >"$units/oncelog.service.d/guide.conf"
+block docs/how-to/deploy.md ListenStream= >"$units/oncelog.socket.d/guide.conf"
+printf '[Service]\nLoadCredential=broker.pem:/etc/oncelog/broker.pem\n' >"$units/oncelog.service.d/key.conf"
+openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 30 -subj /CN=server -addext subjectAltName=IP:192.0.2.5 \
+	-keyout "$secrets/broker.pem" -out "$secrets/cert.pem" 2>/dev/null
+cat "$secrets/cert.pem" >>"$secrets/broker.pem"
+printf '%s\n' listeners=SASL_SSL://192.0.2.5:9092 oncelog.user.admin=secret oncelog.topics=orders ssl.keystore.type=PEM \
+	ssl.keystore.location=/run/credentials/oncelog.service/broker.pem >"$secrets/server.properties"
+printf '%s\n' security.protocol=SASL_SSL sasl.mechanism=PLAIN sasl.username=admin sasl.password=secret ssl.truststore.type=PEM \
+	ssl.truststore.location=/etc/oncelog/cert.pem >"$secrets/admin.properties"
+chmod 600 "$secrets"/*
+
+# Its disk comes when the checks say so, and no other unit waits for it, as with nofail. Its time server never answers.
+early() { printf '%s\n' '[Unit]' DefaultDependencies=no "${@:2}" >"$units/$1"; }
+early slow-disk.service '[Service]' Type=oneshot "ExecStart=/bin/sh -c 'until [ -e /run/disk-ready ]; do sleep 1; done'"
+early var-lib-private-oncelog.mount {Requires,After}=slow-disk.service '[Mount]' What=/disk Where=/var/lib/private/oncelog Options=bind
+early no-time.service '[Service]' Type=oneshot 'ExecStart=/bin/sleep 1d'
+early time-sync.target {Wants,After}=no-time.service
+echo 'Wants=var-lib-private-oncelog.mount time-sync.target' >>"$units/multi-user.target"
+sed -i s/systemd-checks/systemd-server-checks/ "$units/checks.service"
+run_machine 10m "$out/systemd-server.log" -m 1024
