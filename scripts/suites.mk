@@ -104,7 +104,7 @@ cover: ## coverage by function, and bin/cover.html
 	$(GO) tool cover -func=bin/cover.out | tail -n 1
 
 ##@ Faults and load
-.PHONY: liveness stress stress-fallbacks kill kill-sql power-loss kernels systemd tier memory
+.PHONY: liveness stress stress-fallbacks kill kill-sql power-loss kernels systemd docker tier memory
 
 liveness: bugs ## check that every wait ends, with real goroutines and shortages, in HISTORIES (20000) histories
 	$(GO) test -count=1 -tags '$(TAGS) plant' $(BUGS) -timeout 0 -v -run Planted ./internal/test/liveness
@@ -133,8 +133,11 @@ power-loss: bugs ## cut the power of ext4 and XFS images under appends and trans
 kernels: ## failed syncs, full disks and power losses on ext4 and XFS, with Debian's kernels in QEMU: KERNELS="6.1 6.12"
 	@GO="$(GO)" ./scripts/kernels.sh "$(TAGS)" $(KERNELS)
 
-systemd: ## stop, restart and kill the broker under a real systemd in QEMU, while a client keeps connecting
+systemd: ## stop, restart, kill and upgrade the broker under a real systemd in QEMU, and boot it with a late disk and a late address
 	@GO="$(GO)" ./scripts/systemd.sh "$(TAGS)" $(firstword $(KERNELS))
+
+docker: ## test the image, the guide's commands for a volume and both Compose files, with a Docker engine of its own
+	@GO="$(GO)" ./scripts/docker.sh test
 
 tier: ## tiered storage and restores under kills and faults, against SeaweedFS, which is installed if necessary: TIERKILLS=10
 	$(GO) build -tags $(TAGS) -o bin/tier/ ./cmd/oncelog

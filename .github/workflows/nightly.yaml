@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-full, test-latest, test-readme, race, sim, liveness, stress, stress-fallbacks, fuzz, kill, kill-sql, tier, cluster-chaos, differential, test-peers, portable]
+        target: [test-full, test-latest, test-readme, race, sim, liveness, stress, stress-fallbacks, fuzz, kill, kill-sql, tier, cluster-chaos, differential, test-peers, portable, docker]
     env:
       TARGET: ${{ matrix.target }}
     defaults:
@@ -35,6 +35,8 @@ jobs:
           java-version: 17
       - if: matrix.target == 'tier'
         uses: mamba-org/setup-micromamba@v2
+      # Ubuntu forbids the user namespaces that Chromium's sandbox needs.
+      - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - name: make ${{ matrix.target }}
         timeout-minutes: 135 # Less than the job's limit, so that a run that hangs keeps its files too.
         run: |
@@ -46,7 +48,7 @@ jobs:
         if: failure()
         run: |
           git ls-files -z --others --exclude-standard |
-            tar --create --gzip --sparse --file "$RUNNER_TEMP/$TARGET.tar.gz" --exclude bin/oncelog bin --null --files-from -
+            tar --create --gzip --sparse --file "$RUNNER_TEMP/$TARGET.tar.gz" --exclude bin/oncelog --exclude bin/docker/cache bin --null --files-from -
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
