@@ -132,10 +132,13 @@ func (l *Log) appendReplicaLocked(raw []byte, run *replicaRun, now int64) error 
 		return fmt.Errorf("%w: offset %d, the log ends at %d", ErrUnexpectedOffset, run.BaseOffset, end)
 	}
 	latest, ok := l.epochs.Latest()
-	if run.committed && latest.Start >= end { // A cut can leave the epoch of its first batch, which then gives way.
-		latest, _ = l.epochs.At(end - 1)
+	isOlder := ok && run.LeaderEpoch >= 0 && run.LeaderEpoch < latest.Epoch
+	if isOlder && run.committed && latest.Start >= end { // A cut can leave the epoch of its first batch, which then gives way.
+		l.epochs.TruncateEnd(end)
+		latest, ok = l.epochs.Latest()
+		isOlder = ok && run.LeaderEpoch < latest.Epoch
 	}
-	if ok && run.LeaderEpoch >= 0 && run.LeaderEpoch < latest.Epoch {
+	if isOlder {
 		return fmt.Errorf("%w: %d, the log is at %d", ErrStaleLeaderEpoch, run.LeaderEpoch, latest.Epoch)
 	}
 	// A segment begins where the previous one ends, so gaps are only inside files, as

@@ -23,6 +23,9 @@ func TestApply_EpochWithoutBatchGivesWay(t *testing.T) {
 		if got := b.l.EpochFor(1); wantFits && got != epoch {
 			t.Errorf("a batch of epoch %d is in epoch %d", epoch, got)
 		}
+		if got := b.l.EpochFor(0); got != 3 {
+			t.Errorf("after a batch of epoch %d, the one before it is in epoch %d", epoch, got)
+		}
 	}
 }
 
