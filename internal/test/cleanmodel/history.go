@@ -15,6 +15,9 @@ type Pass struct {
 	Begin, End int64 // its time, ms
 	Retention  int64 // of tombstones and markers, ms
 	Late       bool  `json:"-"` // the cleaner may count less time than has passed
+	// SetBack is the sum of all steps by which the clock was set back before the pass, in ms. Retention passes
+	// meanwhile, although the clock does not reach the horizon.
+	SetBack int64 `json:"-"`
 	// Last has the base offsets of the batches that were the last of their producers: see
 	// LastBatches.
 	Last map[int64]bool `json:"-"`
@@ -87,9 +90,11 @@ func (f *facts) obsolete(b *Batch, r *Record) bool {
 // and whether a later pass can have found it reached.
 func (f *facts) horizons(b *Batch) (least, most int64, reached bool) {
 	least, most = math.MaxInt64, math.MinInt64
+	due := int64(math.MaxInt64) // least, on a clock that is never set back
 	for _, p := range f.Passes {
 		if b.BaseOffset < p.Below {
-			reached = reached || p.End >= least
+			reached = reached || p.End+p.SetBack >= due
+			due = min(due, p.Begin+p.SetBack+p.Retention)
 			least, most = min(least, p.Begin+p.Retention), max(most, p.End+p.Retention)
 		}
 	}

@@ -4,6 +4,7 @@ import "time"
 
 // clockSteps records the steps of the wall clock between lives.
 type clockSteps struct {
+	back  int64 // the sum of the backward steps, as a positive number
 	count int   // so far
 	sum   int64 // ms
 }
@@ -17,6 +18,7 @@ func (h *history) stepClock() {
 	const day = 24 * time.Hour
 	by := []time.Duration{8 * day, 400 * day, -8 * day, -time.Hour}[h.rng.IntN(4)].Milliseconds()
 	h.now, h.clockSteps.sum, h.clockSteps.count = h.now+by, h.clockSteps.sum+by, h.clockSteps.count+1
+	h.clockSteps.back += max(-by, 0)
 	h.tracef("the clock is set by %v", time.Duration(by)*time.Millisecond)
 }
 

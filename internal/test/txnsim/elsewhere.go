@@ -17,6 +17,7 @@ func (h *history) stepClock() {
 	h.count.Steps++
 	step := [...]time.Duration{-8 * 24 * time.Hour, -10 * time.Minute, 10 * time.Minute, 8 * 24 * time.Hour}[h.rng.IntN(4)]
 	h.now += step.Milliseconds()
+	h.setBack += max(-step.Milliseconds(), 0)
 	h.tracef("the clock is set by %v", step)
 }
 

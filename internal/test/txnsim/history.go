@@ -65,6 +65,7 @@ type history struct {
 	disk       *rig.Disk
 	store      *oncelog.Store
 	now        int64     // ms
+	setBack    int64     // ms by which stepClock has set the clock back in all
 	clients    []*client // the first one only warms up, and the last ones are those of the services
 	acting     *client
 	warm       bool // everything that is created on first use exists
