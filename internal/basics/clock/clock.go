@@ -145,9 +145,17 @@ func (c *Clock) lookLocked() {
 	current.From, current.To = min(current.From, wall), wall
 }
 
-// withoutOldest drops the spans beyond spansMax, in place.
+// setBackMax is the number of further spans that withoutOldest may drop.
+const setBackMax = 8
+
+// withoutOldest drops the spans beyond spansMax, in place. The first span stands for all earlier time, so it should not
+// be one of a clock that was set back. The step from 1970 to the present would then make every timestamp young.
 func withoutOldest(spans []Span) []Span {
 	if n := len(spans) - spansMax; n > 0 {
+		reached := spans[0].To
+		if i := slices.IndexFunc(spans[n:n+setBackMax], func(s Span) bool { return s.To >= reached }); i > 0 {
+			n += i
+		}
 		spans = append(spans[:0], spans[n:]...)
 		spans[0].From = math.MinInt64
 	}

@@ -12,11 +12,11 @@ import (
 // One time is enough for that unless the clock was set back, as it is whenever a machine boots in 1970 or at the date of
 // its image. Timestamps from before the time came are low but young. If they lowered the cutoff, nothing would ever
 // expire on a machine that boots often. So a span that is within the age protects only the times that it has shown or
-// skipped, and those near them. Such a time that lies far behind the present is called stray.
+// skipped, and those near them. Such a time is called stray if it was more than the age behind when the clock showed it.
 //
-// Stray times have two consequences for callers:
+// That has two consequences for callers:
 //
-//   - The greatest timestamp of many records can hide a stray one. See IsDoubtful.
+//   - The greatest timestamp of many records can hide a young one. See IsDoubtful.
 //   - Each boot may show the same times again, so a stray timestamp may never become old. Its owner must replace it with
 //     the present time, or find a later event that is old. See IsStray.
 //
@@ -29,6 +29,7 @@ type Cutoff struct {
 	latest int64  // Timestamps up to it are old, unless they are in young.
 	ahead  []Span // The same holds for these times, which the clock has shown before it was set back.
 	young  []Span
+	stray  []Span // They are within young.
 }
 
 const (
@@ -52,10 +53,14 @@ func (c Cutoff) IsOld(ms int64) bool {
 // IsOlder reports whether a timestamp in ms has exceeded the age.
 func (c Cutoff) IsOlder(ms int64) bool { return ms < math.MaxInt64 && c.IsOld(ms) && c.IsOld(ms+1) }
 
-// IsStray reports whether a timestamp would be old, if a clock that was behind had not shown it within the age.
-func (c Cutoff) IsStray(ms int64) bool { return c.IsDoubtful(ms) && contains(c.young, ms) }
+// IsProtected reports whether a timestamp would be old, if a clock that was behind had not shown it within the age.
+func (c Cutoff) IsProtected(ms int64) bool { return c.IsDoubtful(ms) && contains(c.young, ms) }
 
-// IsDoubtful reports whether records with this greatest timestamp may be old, or may include a stray one. Only the time
+// IsStray reports whether that clock was behind by more than the age. Other protected timestamps are best left as they
+// are, because they are noticed only when they have nearly reached the age.
+func (c Cutoff) IsStray(ms int64) bool { return c.IsProtected(ms) && contains(c.stray, ms) }
+
+// IsDoubtful reports whether records with this greatest timestamp may be old, or may include a protected one. Only the time
 // of their last write can decide that.
 func (c Cutoff) IsDoubtful(greatest int64) bool { return c.Certain < greatest && greatest <= c.latest }
 
@@ -83,19 +88,43 @@ func (c *Clock) Cutoff(age time.Duration) Cutoff {
 		return cutoff
 	}
 
-	var young []Span // of all clocks
+	var shown []youngSpan // by all clocks
+	var young []Span      // the same, merged for each clock
+	var past []Span       // those of them that lie before the present of their clock
 	latest := c.quorum.decide(c.spans, func(spans []Span) int64 {
 		present := spans[len(spans)-1].To
-		times := youngTimes(spans, age, present)
+		own := youngTimes(spans, age, present)
+		times := merge(own)
+		i := slices.IndexFunc(times, func(s Span) bool { return present <= s.To })
+		shown = append(shown, own...)
 		young = append(young, times...)
-		return times[slices.IndexFunc(times, func(s Span) bool { return present <= s.To })].From - 1
+		past = append(past, times[:i]...)
+		return times[i].From - 1
 	})
 	cutoff.latest = max(min(latest, byWall), cutoff.Certain)
+	// The margin covers time that no node has recorded, and other machines without the time.
+	withMargin := func(s Span) Span {
+		margin := max(cutoff.latest-s.To, 0) / gapShare
+		return Span{s.From - margin, s.To + margin}
+	}
 	for _, s := range young {
-		if s.To < cutoff.latest { // The margin covers time that no node has recorded, and other machines without the time.
-			margin := (cutoff.latest - s.To) / gapShare
-			cutoff.young = append(cutoff.young, Span{s.From - margin, s.To + margin})
+		if s.To < cutoff.latest {
+			cutoff.young = append(cutoff.young, withMargin(s))
 		}
+	}
+	for _, s := range past { // A span can begin before latest and end after it.
+		if s.To >= cutoff.latest {
+			cutoff.young = append(cutoff.young, s)
+		}
+	}
+	var strays []youngSpan
+	for _, s := range shown {
+		if s.To+s.aged < cutoff.latest {
+			strays = append(strays, s)
+		}
+	}
+	for _, s := range merge(strays) {
+		cutoff.stray = append(cutoff.stray, withMargin(s))
 	}
 
 	// If the time never comes, what was written before the boot must still expire. The times that the clock is about
@@ -107,7 +136,7 @@ func (c *Clock) Cutoff(age time.Duration) Cutoff {
 		}
 	}
 	if len(cutoff.ahead) > 0 {
-		for _, s := range append(young, youngTimes(c.spans, age, math.MaxInt64)...) {
+		for _, s := range append(young, merge(youngTimes(c.spans, age, math.MaxInt64))...) {
 			cutoff.young = append(cutoff.young, Span{max(s.From, soon), s.To})
 		}
 	}
@@ -123,15 +152,22 @@ func wasSetBack(spans []Span) bool {
 	return false
 }
 
-// youngTimes returns the times that a clock has shown or skipped within an age, as ascending spans that do not overlap.
-// The clock may have been right up to the time trusted.
-func youngTimes(spans []Span, age time.Duration, trusted int64) (young []Span) {
+// youngSpan has times that a clock has shown or skipped.
+type youngSpan struct {
+	Span
+	aged int64 // ms that have counted since
+}
+
+// youngTimes returns the times that a clock has shown or skipped within an age. The clock may have been right up to the
+// time trusted.
+func youngTimes(spans []Span, age time.Duration, trusted int64) (young []youngSpan) {
 	gaps := gapsOf(spans, trusted)
 	left := age.Milliseconds()
 	gapMax := left / gapShare
 	for i := len(spans) - 1; left > 0; i-- {
 		s := spans[i]
 		from := gaps[i].from
+		aged := age.Milliseconds() - left
 		if i == 0 || left <= s.To-s.From {
 			from, left = s.To-left+1, 0
 		} else {
@@ -142,15 +178,19 @@ func youngTimes(spans []Span, age time.Duration, trusted int64) (young []Span) {
 			}
 			left -= counted
 		}
-		young = append(young, Span{from, s.To + tail})
+		young = append(young, youngSpan{Span{from, s.To + tail}, aged})
 	}
-	slices.SortFunc(young, func(a, b Span) int { return cmp.Compare(a.From, b.From) })
-	merged := young[:1]
-	for _, s := range young[1:] {
-		if last := &merged[len(merged)-1]; s.From <= last.To {
-			last.To = max(last.To, s.To)
+	return young
+}
+
+// merge returns the same times as ascending spans that do not overlap. It sorts its argument.
+func merge(spans []youngSpan) (merged []Span) {
+	slices.SortFunc(spans, func(a, b youngSpan) int { return cmp.Compare(a.From, b.From) })
+	for _, s := range spans {
+		if n := len(merged); n > 0 && s.From <= merged[n-1].To {
+			merged[n-1].To = max(merged[n-1].To, s.To)
 		} else {
-			merged = append(merged, s)
+			merged = append(merged, s.Span)
 		}
 	}
 	return merged

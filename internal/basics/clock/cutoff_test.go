@@ -122,3 +122,82 @@ func TestCutoff_StrayTimesOfEveryNode(t *testing.T) {
 		t.Error("a minority has decided")
 	}
 }
+
+// boot starts the machine again after a short stop, with a clock that is wrong by so much.
+func (m *machine) boot(wrong time.Duration) {
+	spans := m.clock.Spans()
+	m.truth = m.truth.Add(2 * time.Minute)
+	m.wrong = wrong
+	m.clock = New(m.now)
+	m.clock.Resume(spans)
+}
+
+func newMachine(t *testing.T, age time.Duration) *machine {
+	m := &machine{t: t, age: age, truth: newWall().t}
+	m.clock = New(m.now)
+	m.live(3 * hour)
+	return m
+}
+
+// Whatever a clock shows, each of its steps adds at most a tenth of the age.
+func TestCutoff_NeverEarly(t *testing.T) {
+	for seed := range uint64(300) {
+		random := rand.New(rand.NewPCG(seed, 1))
+		pick := func(list ...time.Duration) time.Duration { return list[random.IntN(len(list))] }
+		m := newMachine(t, day)
+		image := m.truth.Add(-pick(2*day, 400*day))
+		for range 14 {
+			toImage := image.Sub(m.truth)
+			in1970 := time.Unix(0, 0).Sub(m.truth)
+			m.boot(pick(0, 0, 5*time.Minute, -2*hour, -12*hour, 400*day, in1970, toImage, toImage+hour, toImage+12*hour))
+			m.aged += m.age / gapShare
+			m.live(pick(time.Minute, hour, 5*hour))
+			cutoff := m.clock.Cutoff(m.age)
+			for _, s := range m.stamps {
+				if age := m.aged - s.aged; cutoff.IsOld(s.ms) && age < m.age-m.age/50 {
+					t.Fatalf("seed %d: %+v is old after at most %v\n%+v\n%v", seed, s, age, cutoff, m.clock.Spans())
+				}
+			}
+		}
+	}
+}
+
+// A new timestamp for a stray one begins the age again, so a timestamp must be stray at once or never.
+func TestCutoff_StrayAtOnceOrNever(t *testing.T) {
+	for behind, wantStray := range map[time.Duration]bool{2 * hour: false, 20 * hour: false, 30 * hour: true, 400 * day: true} {
+		m := newMachine(t, day)
+		m.live(2 * day)
+		m.boot(-behind)
+		stamp := m.clock.Now()
+		m.getTime()
+		for hours := range 23 {
+			m.live(hour)
+			if cutoff := m.clock.Cutoff(day); cutoff.IsStray(stamp) != wantStray || cutoff.IsOld(stamp) {
+				t.Fatalf("%v behind, after %d hours: stray %t, old %t", behind, hours+1, cutoff.IsStray(stamp), cutoff.IsOld(stamp))
+			}
+		}
+		m.live(2 * hour)
+		if !m.clock.Cutoff(day).IsOld(stamp) {
+			t.Errorf("%v behind, the timestamp is not old after 25 hours", behind)
+		}
+	}
+}
+
+func TestCutoff_MoreBootsThanSpans(t *testing.T) {
+	m := newMachine(t, 5*day)
+	first := m.clock.Now()
+	for boots := range 2 * spansMax {
+		m.truth = m.truth.Add(6 * time.Minute)
+		m.boot(time.Unix(0, 0).Sub(m.truth))
+		m.live(time.Minute)
+		m.getTime()
+		m.live(time.Minute)
+		elapsed := m.truth.Sub(time.UnixMilli(first))
+		if boots%50 != 0 || (elapsed-m.age).Abs() < m.age/5 {
+			continue
+		}
+		if isOld := m.clock.Cutoff(m.age).IsOld(first); isOld != (elapsed > m.age) {
+			t.Fatalf("after %d boots in %v, the first timestamp is old: %t", boots, elapsed, isOld)
+		}
+	}
+}

@@ -94,7 +94,7 @@ func (w *sweeper) note(n Name, p *point) {
 // The newest point never expires.
 func expired(names []Name, ages *clock.Clock, retention time.Duration) (gone []Name) {
 	old, sparse := ages.Cutoff(retention), ages.Cutoff(denseAge)
-	times := orderedTimes(names, ages.Time(), func(ms int64) bool { return old.IsStray(ms) || sparse.IsStray(ms) })
+	times := orderedTimes(names, ages.Time(), func(ms int64) bool { return old.IsProtected(ms) || sparse.IsProtected(ms) })
 	for i, n := range names[:max(len(names)-1, 0)] {
 		lastOfPeriod := !names[i+1].Time.Truncate(denseAge).Equal(n.Time.Truncate(denseAge))
 		if replaced := times[i+1].UnixMilli(); old.IsOlder(replaced) || (sparse.IsOlder(replaced) && !lastOfPeriod) {
@@ -105,12 +105,12 @@ func expired(names []Name, ages *clock.Clock, retention time.Duration) (gone []N
 }
 
 // orderedTimes returns the times of some points, corrected for a clock that was wrong: no point is older
-// than the one before it, and a point with a future or stray time is as old as the next one.
-func orderedTimes(names []Name, now time.Time, isStray func(ms int64) bool) []time.Time {
+// than the one before it, and a point with a future or wrong time is as old as the next one.
+func orderedTimes(names []Name, now time.Time, isWrong func(ms int64) bool) []time.Time {
 	times := make([]time.Time, len(names))
 	var latest time.Time
 	for i, n := range names {
-		if !n.Time.After(now) && !isStray(n.Time.UnixMilli()) {
+		if !n.Time.After(now) && !isWrong(n.Time.UnixMilli()) {
 			if n.Time.After(latest) {
 				latest = n.Time
 			}
