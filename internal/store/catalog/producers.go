@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
@@ -65,6 +66,8 @@ func (p *partition) noteRemovedProducers() {
 type ownProducers struct {
 	mu     sync.Mutex // leaf
 	ranges []idRange  // in the order of their creation
+
+	areKept atomic.Bool // see KeepOwnProducers
 }
 
 type idRange struct{ first, last int64 }
@@ -84,6 +87,9 @@ func (c *Catalog) NoteOwnProducer(id int64) {
 	}
 }
 
+// KeepOwnProducers records that the program knows the id of such a producer, so that none of this run is certain to end.
+func (c *Catalog) KeepOwnProducers() { c.shutdown.ownProducers.areKept.Store(true) }
+
 // shedProducers removes the producers that end with the store, or have expired. The logs must refuse appends by now, so
 // that no retry can come afterwards. In a cluster the other nodes go on, and producers expire there as usual.
 func (s *shutdown) shedProducers(list []*partition) {
@@ -93,6 +99,9 @@ func (s *shutdown) shedProducers(list []*partition) {
 	s.ownProducers.mu.Lock()
 	ranges := slices.Clone(s.ownProducers.ranges)
 	s.ownProducers.mu.Unlock()
+	if s.ownProducers.areKept.Load() {
+		ranges = nil
+	}
 	hasEnded := func(id int64) bool {
 		return slices.ContainsFunc(ranges, func(r idRange) bool { return r.first <= id && id <= r.last })
 	}

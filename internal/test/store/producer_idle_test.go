@@ -261,3 +261,24 @@ func TestProducers_OwnOnesEndWithTheStore(t *testing.T) {
 		}
 	})
 }
+
+// A program that has asked for the id of its producer may build batches with it, and retry them in its next run.
+func TestProducers_KnownIDOutlastsTheStore(t *testing.T) {
+	forEachIdleBed(t, func(b *idleBed) {
+		if b.store == nil {
+			return
+		}
+		var ids []int64
+		for range 20 {
+			id := must(b.store.NewProducer(b.t.Context(), oncelog.ProducerOptions{})).ID().ID
+			b.send(id, 0)
+			ids = append(ids, id)
+		}
+		b.restart(false)
+		for i, id := range ids {
+			if offset := b.send(id, 0); offset != int64(i) {
+				b.t.Errorf("the retry of offset %d was stored again at offset %d", i, offset)
+			}
+		}
+	})
+}
