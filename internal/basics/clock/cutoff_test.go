@@ -187,11 +187,10 @@ func TestCutoff_MoreBootsThanSpans(t *testing.T) {
 	m := newMachine(t, 5*day)
 	first := m.clock.Now()
 	for boots := range 2 * spansMax {
-		m.truth = m.truth.Add(6 * time.Minute)
 		m.boot(time.Unix(0, 0).Sub(m.truth))
 		m.live(time.Minute)
 		m.getTime()
-		m.live(time.Minute)
+		m.live(7 * time.Minute)
 		elapsed := m.truth.Sub(time.UnixMilli(first))
 		if boots%50 != 0 || (elapsed-m.age).Abs() < m.age/5 {
 			continue
