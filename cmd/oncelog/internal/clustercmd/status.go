@@ -200,7 +200,7 @@ func Problems(s cluster.Status) (list []string) {
 		}
 	}
 	isIntact := func(m cluster.MemberStatus) bool { return m.Damaged == 0 }
-	hasAdvice := strings.Contains(s.Waiting, "oncelog cluster detach") // The operator must get only one procedure.
+	hasAdvice := strings.Contains(s.Waiting, "cluster detach") // The operator must get only one procedure.
 	if len(s.Members) > 0 && !slices.ContainsFunc(s.Members, isIntact) && !hasAdvice {
 		list = append(list, "every node has damage. If that lasts, no node has the missing records: stop the nodes, "+
 			"run 'oncelog cluster detach' and 'oncelog repair' on one that votes, and start a new cluster from it")
