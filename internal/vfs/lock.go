@@ -40,8 +40,9 @@ func parsePID(b []byte) int {
 func lockedError(name string, h holder) error {
 	var who string
 	switch {
-	case h.pid == os.Getpid() && !h.foreign:
-		who = fmt.Sprintf("by this process (%d), which has it open already", h.pid)
+	case h.pid == os.Getpid() && !h.foreign: // The first process of every container has the id 1.
+		who = fmt.Sprintf("by this process (%d), which has it open already, or by one with the same id in another container; "+
+			"stop that container first", h.pid)
 	case h.pid > 0 && h.foreign:
 		who = fmt.Sprintf("by process %d, another program such as Apache Kafka; stop it first", h.pid)
 	case h.pid > 0:
