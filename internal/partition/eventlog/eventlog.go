@@ -43,7 +43,8 @@ func Write(logger *slog.Logger, e storage.Event) {
 	if e.Partition != (storage.TopicPartition{}) {
 		attributes = append(attributes, slog.String("partition", e.Partition.String()))
 	}
-	if e.Err != nil && e.Kind != storage.EventStalled { // its sentence has the error already
+	isLeft := errors.Is(e.Err, work.ErrSkipped) || errors.Is(e.Err, work.ErrNotBegun) // Without the error, it reads as a failure.
+	if e.Err != nil && e.Kind != storage.EventStalled && !isLeft {                    // The sentence of a stall has the error already.
 		attributes, e.Err = append(attributes, slog.String("error", text.Plain(e.Err))), nil
 	}
 	logger.LogAttrs(context.Background(), level, e.String(), attributes...)
