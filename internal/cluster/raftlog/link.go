@@ -20,8 +20,8 @@ import (
 // Putting the removal off until then would need no link. But a new topic of the same name would have to wait for a
 // checkpoint and for the slowest node, and so would every entry behind it.
 //
-// The costs are that the space of such a segment returns later, and in one piece. Entries are filled after all if the
-// disk is nearly full, or if it refuses the link.
+// The costs are that the space of such a segment returns later, and that Tidy frees it without pauses for the appends.
+// Entries are filled after all if the disk is nearly full, or if it refuses the link.
 //
 // The name of a link is
 //
