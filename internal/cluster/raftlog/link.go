@@ -29,7 +29,7 @@ import (
 //
 // with hexadecimal fields. <path> is the first 16 bytes of the SHA-256 of the path in the references. The other fields
 // identify the newest outline that refers to the segment, by the header of its file and its position there. Several
-// segments can have the same path in turn, so a reference leads to the first link of its path whose outline is not
+// segments can have the same path over time, so a reference leads to the first link of its path whose outline is not
 // older than its own. Without such a link it leads to the path. Release 0.9.0 takes a link for an unused file of the
 // log, and deletes it.
 const (

@@ -51,7 +51,7 @@ func (b *bulkBed) trimAll(upTo uint64) {
 	must(b.t, b.log.Trim(upTo, 1<<30))
 }
 
-// Three segments have the same name in turn, and other bytes at the same positions.
+// Three segments have the same name one after the other, and other bytes at the same positions.
 func TestLink_RemovalCopiesNothing(t *testing.T) {
 	for name, remove := range removals {
 		t.Run(name, func(t *testing.T) {
