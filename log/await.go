@@ -98,7 +98,7 @@ func (l *Log) waitFor(ctx context.Context, f Frontier, t frontier.Target) error 
 // waitDurable waits until the target is on the disk, and flushes if no other goroutine is flushing. It returns
 // ErrTruncated if the target was truncated.
 func (l *Log) waitDurable(ctx context.Context, t frontier.Target) (err error) {
-	if l.postponed.isOwed() && l.front.Durable() < t.Offset {
+	if l.mustCatchUp() && l.front.Durable() < t.Offset {
 		if err := l.catchUpContext(ctx); err != nil {
 			return wrapOutcomeUnknown(err)
 		}

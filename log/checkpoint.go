@@ -217,7 +217,7 @@ func (l *Log) unwritten(op string, cause error) error {
 // points returns the points from which a recovery would start now. The caller must hold
 // maintainMu.
 func (l *Log) points() Points {
-	p := Points{RecoveryPoint: l.recoveryPoint, LogStart: l.removal.startToRecord(l.recoveryPoint), HighWatermark: l.front.HighWatermark(), Listed: l.o.Points.Listed || l.tier.on.Load()}
+	p := Points{RecoveryPoint: l.recoveryPoint, LogStart: l.removal.startToRecord(l.recoveryPoint), HighWatermark: l.front.HighWatermark(), Listed: l.o.Points.Listed || l.isTiered.Load()}
 	if !l.life.is(stageOpened) && !l.o.Clean { // the loaded files may not be synced
 		p.RecoveryPoint = min(p.RecoveryPoint, l.o.Points.RecoveryPoint)
 	}

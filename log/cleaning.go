@@ -309,7 +309,7 @@ func (c cleaning) replace(old []*segment.Segment, cleaned []*segment.Cleaned) er
 		return c.failed(vfs.NoSpace(err))
 	}
 	if !cleaned[0].Lossless {
-		l.swaps.compacted.Store(true)
+		l.wasCompacted.Store(true)
 	}
 	swap := segment.NewSwap(l.env, old, cleaned)
 	if err := swap.Commit(); err != nil {
@@ -372,7 +372,6 @@ func (c cleaning) locked(ctx context.Context, do func() error) error {
 // swaps owns what a log knows of the replacement of its segments by cleaned ones.
 type swaps struct {
 	rewritten atomic.Int64 // segments below may have been replaced; durable before they are
-	compacted atomic.Bool  // a swap since Load may have left offsets without a batch
 	// mu is held from the decision on a swap to its end, after maintainMu. A copy that begins waits
 	// for it.
 	mu sync.Mutex

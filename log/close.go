@@ -100,7 +100,7 @@ func (l *Log) shut(ctx context.Context) (Points, error) {
 // closeAndRecord closes the files cleanly, and stores the points of a log that keeps them itself.
 func (l *Log) closeAndRecord() error {
 	err := l.closeCleanly()
-	isDurable := l.syncedOffset.Load() >= l.front.LogEnd() && !l.postponed.isOwed()
+	isDurable := l.syncedOffset.Load() >= l.front.LogEnd() && !l.mustCatchUp()
 	if l.alone.points != nil && isDurable && errors.Is(err, ErrNoSpace) && isTemporary(err) {
 		return l.alone.recordClose(l.points(), false) // The next recovery does the rest.
 	}

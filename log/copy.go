@@ -96,7 +96,7 @@ func (c *Copy) Write(ctx context.Context, to CopyOptions) (Copied, error) {
 	}
 	c.to = to
 	c.made = Copied{Points: Points{RecoveryPoint: c.at.HighWatermark, LogStart: c.at.LogStart, HighWatermark: c.at.HighWatermark,
-		Listed: c.log.o.Points.Listed || c.log.tier.on.Load()}}
+		Listed: c.log.o.Points.Listed || c.log.isTiered.Load()}}
 	err := c.producers()
 	if err == nil {
 		err = c.segments(ctx)
@@ -181,7 +181,7 @@ func (c *Copy) segments(ctx context.Context) error {
 			if rewritten, e := logscan.ReadRewritten(c.to.FS, c.log.o.Dir); e != nil || rewritten > v.segments[i].Base {
 				return segment.ErrReplaced // its records may be in an earlier segment
 			}
-			if c.log.tier.on.Load() { // the copy may not know that the bucket has its records
+			if c.log.isTiered.Load() { // the copy may not know that the bucket has its records
 				return errDeleted
 			}
 			c.made.Points.LogStart = max(c.made.Points.LogStart, next)

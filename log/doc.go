@@ -73,6 +73,7 @@ package log
 // # What each type owns
 //
 //	Log            the segments, the producer table, and the order of operations on them
+//	readSide       all that readers use, and none of the writer's locks
 //	lifecycle      whether the log is opened, closing, closed, or has failed
 //	swaps          how far segments were replaced by cleaned ones; cleaning has the methods for that
 //	removal        the log start, and the removal of the oldest segments

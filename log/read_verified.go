@@ -11,7 +11,7 @@ import (
 func (h held) VerifyBatches(ctx context.Context, from int64, pause func(bytes int, next int64)) error {
 	l := h.log
 	for offset, end := from, l.front.HighWatermark(); ; {
-		if l.tier.on.Load() {
+		if l.isTiered.Load() {
 			offset = max(offset, l.LocalStart())
 		}
 		if offset = max(offset, l.front.LogStart()); offset >= end {
@@ -21,7 +21,7 @@ func (h held) VerifyBatches(ctx context.Context, from int64, pause func(bytes in
 			return err
 		}
 		f, err := l.Read(offset, ReadOptions{})
-		if errors.Is(err, ErrOffsetOutOfRange) && offset < l.front.LogStart() || errors.Is(err, ErrRemote) && l.tier.on.Load() {
+		if errors.Is(err, ErrOffsetOutOfRange) && offset < l.front.LogStart() || errors.Is(err, ErrRemote) && l.isTiered.Load() {
 			continue
 		}
 		if err != nil {

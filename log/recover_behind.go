@@ -208,7 +208,7 @@ func syncFile(fsys vfs.FS, path string) error {
 // advanceDurable moves the durable frontier to what is synced in the files of l, unless recovery has left
 // something that this does not cover. Flushes call it too, so whichever ends last moves it.
 func (l *Log) advanceDurable() {
-	if !l.postponed.isOwed() {
+	if !l.mustCatchUp() {
 		l.front.Flushed(l.syncedOffset.Load())
 	}
 }

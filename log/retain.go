@@ -238,7 +238,7 @@ func (l *Log) needsCheckpointFor(start int64) bool {
 
 // syncBelow makes the log durable before its start moves.
 func (l *Log) syncBelow(ctx context.Context, start int64) error {
-	if l.needsCheckpointFor(start) || l.postponed.isOwed() {
+	if l.needsCheckpointFor(start) || l.mustCatchUp() {
 		return l.syncAll(ctx)
 	}
 	if err := l.checkDir(); err != nil {

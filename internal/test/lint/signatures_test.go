@@ -25,6 +25,7 @@ func TestAPI_PublicSignatures(t *testing.T) {
 import "`+module+`/internal/vfs"
 type Options struct { FS vfs.FS; file vfs.File }
 func (l *Log) Open() (vfs.File, error) { return vfs.Machine().Open("") }
+func (l *readSide) Read() vfs.File
 func (h held) Open() vfs.File
 // Deprecated: use Options.
 func Old(vfs.FS)
@@ -32,7 +33,8 @@ func Old(vfs.FS)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := internalNames(sample), []string{"Options has vfs.FS", "Log.Open has vfs.File"}; !slices.Equal(got, want) {
+	want := []string{"Options has vfs.FS", "Log.Open has vfs.File", "Log.Read has vfs.File"}
+	if got := internalNames(sample); !slices.Equal(got, want) {
 		t.Errorf("the sample has %q, want %q", got, want)
 	}
 }
@@ -66,7 +68,7 @@ func internalNames(s *source) (found []string) {
 	for _, d := range s.file.Decls {
 		switch d := d.(type) {
 		case *ast.FuncDecl:
-			check(funcName(d), d.Type, d.Doc)
+			check(documentedName(s, d), d.Type, d.Doc)
 		case *ast.GenDecl:
 			for _, spec := range d.Specs {
 				switch spec := spec.(type) {
@@ -82,6 +84,15 @@ func internalNames(s *source) (found []string) {
 		}
 	}
 	return found
+}
+
+// documentedName returns the name under which go doc shows a function. Log embeds readSide, and so has its methods.
+func documentedName(s *source, d *ast.FuncDecl) string {
+	method, isPromoted := strings.CutPrefix(funcName(d), "readSide.")
+	if isPromoted && s.pkg() == "log" {
+		return "Log." + method
+	}
+	return funcName(d)
 }
 
 // hiddenFields returns the fields of the structs in a type that are unexported or deprecated.
