@@ -226,4 +226,4 @@ release: ## archives for Linux, macOS and Windows in bin/release; then try the o
 	VERSION=$$($(GO) run -buildvcs=true ./cmd/oncelog version | cut -d ' ' -f 2 | sed 's/^v//') COMMIT_DATE=$$(git log -1 --format=%cI) \
 		COMMIT_SECONDS=$$(git log -1 --format=%ct) TZ=UTC \
 		scripts/tools.sh goreleaser release --clean --config cmd/oncelog/deploy/goreleaser.yaml $(if $(PUBLISH),,--snapshot)
-	GO="$(GO)" scripts/release-check.sh bin/release
+	GO="$(GO)" scripts/check-archives.sh bin/release

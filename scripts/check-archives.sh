@@ -2,7 +2,7 @@
 # Checks the archives of a release. Then installs the one of this machine, which must run Linux, outside
 # the checkout, and runs the commands of the README with it.
 #
-#   scripts/release-check.sh DIR [SYSTEM…]
+#   scripts/check-archives.sh DIR [SYSTEM…]
 #
 # DIR has the archives. It must have one for each SYSTEM, such as linux_amd64; the default is all six.
 set -euo pipefail
@@ -19,7 +19,7 @@ trap 'kill -KILL $(jobs -p) 2>/dev/null || true; rm -rf "$work"' EXIT
 want() {
 	local out
 	if ! out=$("${@:2}" 2>&1) || [[ $out != *"$1"* ]]; then
-		printf '%s\nrelease-check: "%s" failed, or lacks "%s"\n' "$out" "${*:2}" "$1" >&2
+		printf '%s\ncheck-archives: "%s" failed, or lacks "%s"\n' "$out" "${*:2}" "$1" >&2
 		exit 1
 	fi
 	echo "ok  ${*:2}"
@@ -43,7 +43,7 @@ want CLONE cat deploy/compose.yaml
 want CLONE cat deploy/compose-cluster.yaml
 dead=$("$scripts/dead-links.sh" .)
 if [[ -n $dead ]]; then
-	printf '%s\nrelease-check: these links lead to no file of the archive\n' "$dead" >&2
+	printf '%s\ncheck-archives: these links lead to no file of the archive\n' "$dead" >&2
 	exit 1
 fi
 echo "ok  links"
