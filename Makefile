@@ -9,6 +9,8 @@ PKG ?= ./...
 FUZZTIME ?= 1m
 # How long all simulators together play random histories.
 SIMTIME ?= 10m
+# make sim: 0 leaves out the search for the seeded bugs.
+SIMBUGS ?= 1
 # make sim, stress, kill and power-loss: 1 writes every portion of a journal run directly into its segment.
 SHARE ?= 0
 # The same targets: 1 makes flushes overlap as on a slow disk.
@@ -21,11 +23,13 @@ COUNT ?= 1
 BENCHTIME ?= 1s
 # make run: -short makes it take a second.
 RUNFLAGS ?=
+# With this flag, all clones share what Go has compiled. Empty: stack traces have the full paths.
+TRIMPATH ?= -trimpath
 
 # The checks share one build of this module, which compiles faster without debug information. Some tests run the go
 # command, and with the same flags it finds the packages already compiled.
 CHECKS = test test-ci test-full test-bugs test-sql lint staticcheck race sim kill liveness stress docs api costs costs-since
-CHECK_FLAGS := $(shell $(GO) env GOFLAGS) '-tags=$(TAGS)' -gcflags=github.com/oncelog/oncelog/...=-dwarf=false
+CHECK_FLAGS := $(shell $(GO) env GOFLAGS) $(TRIMPATH) '-tags=$(TAGS)' -gcflags=github.com/oncelog/oncelog/...=-dwarf=false
 $(CHECKS): export GOFLAGS := $(CHECK_FLAGS)
 
 .DEFAULT_GOAL := help
@@ -35,7 +39,7 @@ $(CHECKS): export GOFLAGS := $(CHECK_FLAGS)
 
 run: ## kill and recover a pipeline, check that each record arrives exactly once, and measure the engine: DIR=dir
 	@echo "Building. The first time, this takes a minute or two."
-	@$(GO) run ./internal/test/demo -dir '$(DIR)' $(RUNFLAGS)
+	@$(GO) run $(TRIMPATH) ./internal/test/demo -dir '$(DIR)' $(RUNFLAGS)
 
 test: ## the quick tests of every package of the product, or all tests of some: PKG=packages
 	@GO="$(GO)" ./scripts/test.sh $(if $(filter-out ./...,$(PKG)),sampled,quick) "$(TAGS)" $(PKG)
@@ -50,7 +54,7 @@ race: ## all tests under the race detector, and those of the write path again wi
 	@GO="$(GO)" ./scripts/test.sh race "$(TAGS)" $(PKG)
 
 sim: bugs ## the simulators, with random histories for SIMTIME (10m) in all, and with their seeded bugs
-	@GO="$(GO)" SHARE=$(SHARE) OVERLAP=$(OVERLAP) MANYCORES=$(MANYCORES) ./scripts/sim.sh "$(TAGS)" $(SIMTIME)
+	@GO="$(GO)" SIMBUGS=$(SIMBUGS) SHARE=$(SHARE) OVERLAP=$(OVERLAP) MANYCORES=$(MANYCORES) ./scripts/sim.sh "$(TAGS)" $(SIMTIME)
 
 fuzz: ## run each fuzz target for FUZZTIME (1m)
 	@GO="$(GO)" ./scripts/fuzz.sh "$(TAGS)" "$(FUZZTIME)" $(PKG)

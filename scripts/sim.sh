@@ -4,7 +4,7 @@
 #   scripts/sim.sh TAGS TIME
 #
 # The simulators share TIME, such as 90s or 1h30m, for their random histories. Compiling, the fixed histories and the
-# search for the seeded bugs add to it. The Makefile explains SHARE, OVERLAP and MANYCORES.
+# search for the seeded bugs add to it. The Makefile explains SIMBUGS, SHARE, OVERLAP and MANYCORES.
 set -euo pipefail
 
 cd "$(dirname "$0")/.."
@@ -38,6 +38,10 @@ rows=(PACKAGE CHECK SECONDS RESULT)
 failed=0
 check() {
 	local began=$SECONDS result=passed
+	if [[ $1 != histories && ${SIMBUGS:-1} == 0 ]]; then
+		rows+=("$2" "$1" 0 "not run (SIMBUGS=0)")
+		return
+	fi
 	echo "go test ${*:2}"
 	if ! "$go" test -vet=off -timeout 0 "${@:2}"; then
 		result=FAILED

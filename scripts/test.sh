@@ -48,8 +48,12 @@ packages=$("$go" list -tags "$tags" -f '{{if or .TestGoFiles .XTestGoFiles}}{{.I
 for folder in $without; do
 	packages=$(sed "\,^$folder\$,d" <<<"$packages")
 done
+
+# is_quick FOLDER: reports whether the quick tests include a package.
+is_quick() { [[ $1 != ./internal/test/* || $1 =~ ^./internal/test/(sim|store|upkeep)$ ]]; }
+
 if [[ $mode == quick ]]; then
-	packages=$(grep -v '^./internal/test/' <<<"$packages")$'\n'./internal/test/sim
+	packages=$(for folder in $packages; do if is_quick "$folder"; then echo "$folder"; fi; done)
 fi
 
 # selected FOLDER...: prints those of the folders whose packages are to be tested.
@@ -113,10 +117,10 @@ if [[ $mode == quick ]]; then
 fi
 
 if [[ $mode == sampled && $* == ./... && ${AFTER_QUICK:-} == 1 ]]; then
-	# The quick tests include three of the suites in internal/test. Packages without slow tests are in Go's cache.
+	# Packages without slow tests are in Go's cache.
 	partly=() whole=() names=
 	for folder in "${folders[@]}"; do
-		if [[ $folder != ./internal/test/* || $folder =~ /(sim|store|upkeep)$ ]] && slow=$(slow_tests "$folder") && [[ -n $slow ]]; then
+		if is_quick "$folder" && slow=$(slow_tests "$folder") && [[ -n $slow ]]; then
 			partly+=("$folder")
 			names+=${slow//$'\n'/|}\|
 		else

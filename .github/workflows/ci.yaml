@@ -10,8 +10,13 @@ permissions:
 
 jobs:
   check:
+    name: ${{ matrix.stage }}
     runs-on: ubuntu-24.04
     timeout-minutes: 40
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: [lint, quick, simulators, slow]
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
@@ -20,5 +25,5 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       # Ubuntu forbids the user namespaces that Chromium's sandbox needs.
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.stage }}
         shell: bash -el {0}
