@@ -43,6 +43,8 @@ DIFFRESTARTS ?= 2
 DIFFPORT ?= 0
 # make release: not empty: the commit has a tag, and the archives go to a draft of its release.
 PUBLISH ?=
+# make release-check: its suites, by the names of scripts/release-suites.txt; empty: all.
+SUITES ?=
 # make portable: the tests of the command that it runs.
 PORTABLE_TESTS = TestServe_Kill|TestTxn_DirectoryInUse|TestScripts/(backup|compact|consume$$|group$$|recover|topics|txn_end)
 # Code that is only checked and never runs compiles faster without optimization and debug information.
@@ -220,7 +222,10 @@ lint-deploy: ## check the scripts, alerts, compose files, Kubernetes manifest an
 	scripts/tools.sh actionlint .github/workflows/*.yaml
 
 ##@ Releases
-.PHONY: release
+.PHONY: release-check release
+
+release-check: ## run the suites of a release that have not passed on this commit yet, and print a table: SUITES="sim kill"; empty: all
+	@GO="$(GO)" exec scripts/release-check.sh $(SUITES)
 
 release: ## archives for Linux, macOS and Windows in bin/release; then try the one for this machine
 	VERSION=$$($(GO) run -buildvcs=true ./cmd/oncelog version | cut -d ' ' -f 2 | sed 's/^v//') COMMIT_DATE=$$(git log -1 --format=%cI) \

@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-full, test-latest, test-readme, race, sim, liveness, stress, stress-fallbacks, fuzz, kill, kill-sql, tier, cluster-chaos, differential, test-peers, portable, docker]
+        target: [test-full, test-latest, test-readme, race, sim, liveness, stress, stress-fallbacks, fuzz, kill, kill-sql, tier, cluster-chaos, cluster-upgrade, differential, interop-kafka, clients, test-peers, portable, docker]
     env:
       TARGET: ${{ matrix.target }}
     defaults:
@@ -24,15 +24,19 @@ jobs:
         shell: bash # With pipefail, so that tee does not hide a failure.
     steps:
       - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # cluster-upgrade builds earlier releases.
       - uses: actions/setup-go@v6
         with:
           go-version: ${{ matrix.target == 'test-latest' && 'stable' || '1.26.x' }}
           check-latest: true
-      - if: matrix.target == 'cluster-chaos' || matrix.target == 'differential'
+      - if: contains(fromJSON('["cluster-chaos", "differential", "interop-kafka", "clients"]'), matrix.target)
         uses: actions/setup-java@v5
         with:
           distribution: temurin
           java-version: 17
+      - if: matrix.target == 'clients'
+        run: sudo apt-get update && sudo apt-get install -y g++ gcc kcat libssl-dev make rapidjson-dev zlib1g-dev
       - if: matrix.target == 'tier'
         uses: mamba-org/setup-micromamba@v2
       # Ubuntu forbids the user namespaces that Chromium's sandbox needs.

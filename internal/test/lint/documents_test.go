@@ -161,7 +161,8 @@ func TestDocuments(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		if e.IsDir() && name != root && strings.HasPrefix(e.Name(), ".") {
+		isBuilt := name == filepath.Join(root, "bin") // Suites unpack other projects there.
+		if e.IsDir() && name != root && (isBuilt || strings.HasPrefix(e.Name(), ".")) {
 			return filepath.SkipDir
 		}
 		if filepath.Ext(name) != ".md" {

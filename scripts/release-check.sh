@@ -1,0 +1,174 @@
+#!/usr/bin/env bash
+# Runs the suites of release-suites.txt that have not passed on this commit yet ("make release-check"). It goes on
+# after a failure, and ends with a table of all suites.
+#
+#   scripts/release-check.sh [SUITE...]    without names: all
+#   scripts/release-check.sh --table       runs nothing
+#
+# bin/release-check has a log and a result for each suite. Remove SUITE.result to repeat one that has passed. The exit
+# status is 0 if the selected suites have all passed on this commit, 1 if not, 2 for wrong usage, and 130 after a signal.
+set -euo pipefail
+
+cd "$(dirname "$0")/.."
+PATH=$PATH:/usr/sbin:/sbin
+out=bin/release-check
+time_max=2h     # for one suite, which has hung by then
+stop_seconds=60 # for a suite to stop its servers
+
+refuse() {
+	echo "release-check: $1" >&2
+	exit 2
+}
+
+suites=()
+declare -A planned needs commands
+read_suites() {
+	local name minutes programs command
+	while read -r name minutes programs command; do
+		suites+=("$name")
+		planned[$name]=$minutes
+		needs[$name]=${programs#-}
+		commands[$name]=$command
+	done < <(grep '^[^#]' scripts/release-suites.txt)
+	[[ ${#suites[@]} -gt 0 ]] || refuse "scripts/release-suites.txt lists no suites"
+}
+
+# clear_settings removes the caller's variables that would make a suite test less, or test another program.
+clear_settings() {
+	local settings
+	mapfile -t settings < <(sed -n 's/^\([A-Z_]*\) ?=.*/\1/p' Makefile scripts/*.mk | grep -vxE 'GO|DIR|KILLDIR|DIFFPORT')
+	unset "${settings[@]}" MAKEFLAGS MAKELEVEL AFTER_QUICK WITHOUT RUN TESTS INSTALL KAFKA OLD
+	export TRIMPATH= # The suites then share the build of .ci/run.
+}
+
+# lacking SUITE: prints what the suite needs and this machine lacks, with a space before each.
+lacking() {
+	local need
+	for need in ${needs[$1]//,/ }; do
+		case $need in
+		root) [[ $EUID -eq 0 ]] ;;
+		*) command -v "$need" >/dev/null ;;
+		esac || printf ' %s' "$need"
+	done
+}
+
+# save SUITE SECONDS RESULT
+save() {
+	echo "$commit $2 $3" >"$out/$1.new"
+	mv "$out/$1.new" "$out/$1.result"
+}
+
+has_passed() { grep -qsxE "$commit [0-9]+ passed" "$out/$1.result"; }
+
+is_unchanged() { [[ $(git rev-parse HEAD) == "$commit" && -z $(git status --porcelain --untracked-files=no) ]]; }
+
+# stop GROUP: ends the processes that remain in a process group.
+stop() {
+	local end=$((SECONDS + stop_seconds))
+	kill -TERM -- "-$1" 2>/dev/null || return 0
+	while kill -0 -- "-$1" 2>/dev/null; do
+		if ((SECONDS >= end)); then
+			kill -KILL -- "-$1"
+			return
+		fi
+		sleep 0.1
+	done
+}
+
+# execute SUITE: runs its command until it ends or a signal comes, and returns its status. The command has no terminal,
+# so a question for a password fails instead of waiting unseen.
+execute() {
+	local group status=0
+	setsid env --default-signal timeout --verbose --kill-after "$stop_seconds" "$time_max" \
+		bash -c "${commands[$1]}" </dev/null &>"$out/$1.log" 9>&- &
+	group=$!
+	((interrupted)) || wait "$group" || status=$?
+	stop "$group"
+	return "$status"
+}
+
+# run SUITE: runs it, and saves its result. Descriptor 9 must be the suite's lock file.
+run() {
+	local began=$SECONDS result=passed missing
+	if ! flock --nonblock 9; then
+		echo "$1: another release-check is running it"
+		return
+	fi
+	missing=$(lacking "$1")
+	if [[ -n $missing ]]; then
+		save "$1" 0 "not run: needs$missing"
+		return
+	fi
+	echo "$(date +%T) ${commands[$1]} >$out/$1.log"
+	save "$1" 0 "not finished" # This stays if the script is killed.
+	execute "$1" || result="FAILED: see $out/$1.log"
+	if ((interrupted)); then
+		result=interrupted
+	elif ! is_unchanged; then
+		result="invalid: the checkout changed meanwhile"
+	fi
+	save "$1" $((SECONDS - began)) "$result"
+	[[ $result != FAILED* ]] || tail -n 20 "$out/$1.log"
+	echo "$(date +%T) $1: $result"
+}
+
+# run_all SUITE...: runs those that have not passed. It first says what is lacking, so that it can be installed meanwhile.
+run_all() {
+	local name missing
+	mkdir -p "$out"
+	for name; do
+		missing=$(lacking "$name")
+		[[ -z $missing ]] || has_passed "$name" || echo "$name cannot run without$missing."
+	done
+	for name; do
+		if ((interrupted)) || ! is_unchanged; then return; fi
+		has_passed "$name" || run "$name" 9>"$out/$name.lock"
+	done
+}
+
+row() { printf '%-16s  %-8s  %7s  %7s  %s\n' "$@"; }
+
+duration() { printf '%dm%02ds' $(($1 / 60)) $(($1 % 60)); }
+
+show_table() {
+	local name tested seconds result all_seconds=0 all_planned=0 passed=0
+	echo
+	row SUITE COMMIT TOOK PLANNED RESULT
+	for name in "${suites[@]}"; do
+		tested=- seconds=0 result="not run"
+		[[ ! -s $out/$name.result ]] || read -r tested seconds result <"$out/$name.result"
+		[[ $tested == - || $tested == "$commit" ]] || result="outdated ($result)"
+		row "$name" "${tested:0:8}" "$(duration "$seconds")" "${planned[$name]}m" "$result"
+		all_seconds=$((all_seconds + seconds))
+		all_planned=$((all_planned + ${planned[$name]}))
+		[[ $result != passed ]] || passed=$((passed + 1))
+	done
+	row all "${commit:0:8}" "$(duration "$all_seconds")" "${all_planned}m" "$passed of ${#suites[@]} passed"
+	echo
+	echo "The nightly workflow has the full length of the suites that scripts/release-suites.txt shortens."
+	if ((passed == ${#suites[@]})); then
+		echo "Commit ${commit:0:8} can be released."
+	else
+		echo "Commit ${commit:0:8} cannot be released yet. \"make release-check\" runs the suites that remain."
+	fi
+}
+
+read_suites
+commit=$(git rev-parse HEAD) || refuse "results belong to a commit, so run this in a git clone"
+selected=("${suites[@]}")
+interrupted=0
+if [[ $* != --table ]]; then
+	[[ $# -eq 0 ]] || selected=("$@")
+	for name in "${selected[@]}"; do
+		[[ -n ${commands[$name]:-} ]] || refuse "there is no suite $name; want some of: ${suites[*]}"
+	done
+	[[ -z $(git status --porcelain) ]] || refuse 'results belong to a commit, so commit or stash what "git status" lists'
+	clear_settings
+	trap 'interrupted=1' INT TERM HUP
+	run_all "${selected[@]}"
+fi
+show_table
+((interrupted == 0)) || exit 130
+for name in "${selected[@]}"; do
+	has_passed "$name" || exit 1
+done
