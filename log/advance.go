@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/invariant"
 	"github.com/oncelog/oncelog/internal/partition/freeing"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -213,6 +214,7 @@ func (a *advance) lacksNext(size int64) bool {
 }
 
 func (a *advance) lacksNextLocked(size int64) bool {
+	invariant.Held(&a.mu)
 	isUseful := a.next.isReady && a.next.bytes >= size/2
 	return !isUseful && !a.next.isTaken && !a.ended
 }
@@ -308,6 +310,7 @@ func (a *advance) endRoll(prepared bool, err error) {
 
 // removeNext removes the prepared file, unless a roll is taking it. The caller must hold fileMu.
 func (a *advance) removeNext() error {
+	invariant.Held(&a.fileMu)
 	a.mu.Lock()
 	isRemovable := a.next.bytes > 0 && !a.next.isTaken
 	a.next.isReady = false
@@ -575,6 +578,7 @@ func (l *Log) extend(s *segment.Segment, need int64) error {
 
 // extendLocked is extend for the active segment. It releases appendMu meanwhile, and keeps other appends out.
 func (l *Log) extendLocked(need int64) (err error) {
+	l.appendMu.AssertHeld()
 	s := l.active
 	if s.Claim(need) {
 		return nil

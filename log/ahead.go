@@ -162,6 +162,7 @@ func (l *Log) failUnlessDeclined(err error) error {
 
 // syncPublished makes a leader's portion durable. The caller holds flushMu.
 func (l *Log) syncPublished(s *segment.Segment, _ vfs.File, p *quorum.Portion) error {
+	l.flushMu.AssertHeld()
 	buffer := s.Buffer()
 	if buffer == nil || p.Pos+p.Size > s.Size() {
 		return errDeclined
@@ -180,6 +181,7 @@ func (l *Log) syncPublished(s *segment.Segment, _ vfs.File, p *quorum.Portion) e
 
 // writeAhead makes a follower's portion durable. The caller holds flushMu.
 func (l *Log) writeAhead(s *segment.Segment, file vfs.File, p *quorum.Portion) error {
+	l.flushMu.AssertHeld()
 	end := p.Pos + p.Size
 	if end > l.config.Load().SegmentBytes {
 		return errDeclined

@@ -74,6 +74,7 @@ func (l *Log) checkpointTo(ctx context.Context, enter func(Points)) error {
 // then updates the indexes and the leader epochs, and writes a producer snapshot if one is due. Its caller
 // records the points.
 func (l *Log) checkpoint(ctx context.Context) (Points, error) {
+	l.maintainMu.AssertHeld()
 	if err := ctx.Err(); err != nil {
 		return Points{}, err
 	}
@@ -127,6 +128,7 @@ func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 	if err := l.checkpointFiles(last, l.heldSnapshot.isReady(end), isOld); err != nil {
 		return Points{}, err
 	}
+	l.assertSynced(end)
 	l.recoveryPoint = max(l.recoveryPoint, end)
 	l.metrics.checkpoints.Add(1)
 	l.metrics.checkpointedBytes.Store(appended)
@@ -166,6 +168,7 @@ func (l *Log) checkpointFiles(last *segment.Segment, snapshot, isOld bool) error
 // recovery believes them up to there. The snapshot may be what frees a full disk, and is written
 // without them then. The caller must hold maintainMu.
 func (l *Log) indexBelow(offset int64) error {
+	l.maintainMu.AssertHeld()
 	v := l.view.Load()
 	s := v.segments[max(v.find(offset), 0)]
 	if s.Base >= offset {
@@ -217,6 +220,7 @@ func (l *Log) unwritten(op string, cause error) error {
 // points returns the points from which a recovery would start now. The caller must hold
 // maintainMu.
 func (l *Log) points() Points {
+	l.maintainMu.AssertHeld()
 	p := Points{RecoveryPoint: l.recoveryPoint, LogStart: l.removal.startToRecord(l.recoveryPoint), HighWatermark: l.front.HighWatermark(), Listed: l.o.Points.Listed || l.isTiered.Load()}
 	if !l.life.is(stageOpened) && !l.o.Clean { // the loaded files may not be synced
 		p.RecoveryPoint = min(p.RecoveryPoint, l.o.Points.RecoveryPoint)
@@ -226,6 +230,7 @@ func (l *Log) points() Points {
 
 // record makes points durable. The caller must hold maintainMu.
 func (l *Log) record(ctx context.Context, p Points) error {
+	l.maintainMu.AssertHeld()
 	checkpoints := l.checkpoints()
 	if checkpoints == nil {
 		return nil
@@ -293,6 +298,7 @@ func (h held) IsCheckpointDue(lived int64) bool {
 // isSnapshotDue reports whether the next checkpoint of l should write a snapshot. isOld is the result
 // of isLagOld. The caller must hold appendMu.
 func (l *Log) isSnapshotDue(isOld bool) bool {
+	l.appendMu.AssertHeld()
 	// A rolled segment brings its own snapshot. During a truncation the table is not that of the
 	// log end.
 	if l.heldSnapshot.file != nil || len(l.sealing) > 0 || l.appendMu.IsFrozen() {

@@ -292,6 +292,7 @@ func (c cleaning) Replace(ctx context.Context, old []*segment.Segment, cleaned [
 
 // replace does the swap. The caller must hold maintainMu.
 func (c cleaning) replace(old []*segment.Segment, cleaned []*segment.Cleaned) error {
+	c.log.maintainMu.AssertHeld()
 	l := c.log
 	l.swaps.mu.Lock()
 	defer l.swaps.mu.Unlock()
@@ -322,7 +323,7 @@ func (c cleaning) replace(old []*segment.Segment, cleaned []*segment.Cleaned) er
 	}
 	l.appendMu.Lock()
 	segments := l.view.Load().segments // a roll may have added one
-	l.view.Store(&view{slices.Concat(segments[:i], swap.New, segments[i+len(old):])})
+	l.setSegmentsLocked(slices.Concat(segments[:i], swap.New, segments[i+len(old):]))
 	l.opening.asLeft = false
 	l.appendMu.Unlock()
 	for _, s := range old {
@@ -341,6 +342,7 @@ func (c cleaning) replace(old []*segment.Segment, cleaned []*segment.Cleaned) er
 
 // tidy leaves no file of an earlier swap. The caller must hold maintainMu.
 func (c cleaning) tidy() error {
+	c.log.maintainMu.AssertHeld()
 	if err := c.log.swaps.finish(); err != nil {
 		return c.failed(err)
 	}

@@ -179,6 +179,7 @@ func (l *Log) closeCleanly() error {
 	if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
 		return err
 	}
+	l.assertSynced(end)
 	l.recoveryPoint = end
 	if !wroteAll {
 		return errFilesLeftOut

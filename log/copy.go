@@ -372,6 +372,7 @@ func (set *copySet) giveUpSpace() {
 // spareForCopies hands the first n segments to the copies that need them. It returns how many of them the
 // caller must remove now. The caller must hold maintainMu.
 func (l *Log) spareForCopies(n int) int {
+	l.maintainMu.AssertHeld()
 	set := &l.copies
 	if set.Load() == 0 || l.isFull() {
 		return n

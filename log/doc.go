@@ -126,6 +126,9 @@ package log
 // before it is retired. A reader detects a truncation by the generation, and reads again. A search that finds
 // its segments gone during Reset waits for resetMu, which is taken after appendMu.
 //
+// A function that needs a lock begins with AssertHeld. With the build tag "invariants", which the tests and simulators
+// have, that checks the lock, and each rule that a field marks with "Invariant:" is checked where the field changes.
+//
 // # Goroutines
 //
 // A log has no goroutine of its own. Workers has them for all logs of a store:

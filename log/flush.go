@@ -94,6 +94,7 @@ func (l *Log) syncIdle(block bool) bool {
 // it (reportError) after releasing flushMu. After the log is closed it returns ErrClosed,
 // because the files are closed with flushMu held.
 func (l *Log) flushLocked() error {
+	l.flushMu.AssertHeld()
 	if l.life.is(stageClosed) {
 		return ErrClosed
 	}
@@ -144,6 +145,7 @@ func (l *Log) syncNames() error {
 
 // syncNamesOrFail is syncNames for a running log, which fails after any error but the lack of a descriptor.
 func (l *Log) syncNamesOrFail() error {
+	l.flushMu.AssertHeld()
 	err := l.syncNames()
 	if err != nil && !vfs.IsOutOfFiles(err) {
 		return l.fail("sync the directory of", err)

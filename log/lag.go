@@ -55,6 +55,7 @@ func (l *Log) lagBytes() int64 { return l.AppendedBytes() - l.lag.from.Load() }
 // noteSnapshot records that a snapshot is stored, which was begun after so many appended bytes. The caller must hold
 // maintainMu.
 func (l *Log) noteSnapshot(appended int64) {
+	l.maintainMu.AssertHeld()
 	l.lag.from.Store(max(appended, l.lag.from.Load()))
 	l.lag.since.Store(l.coarse())
 }

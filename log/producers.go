@@ -161,6 +161,7 @@ func (l *Log) removeProducers(idle time.Duration, before int64, remove producerR
 // rememberOverLimitLocked records the batch of a producer for which the store has no room, so that its next batch
 // cannot overtake it when there is room again.
 func (l *Log) rememberOverLimitLocked(p batch.Producer, baseSequence int32) {
+	l.appendMu.AssertHeld()
 	l.refusals.AddWithin(l.table.Limit(), &batch.Header{Producer: p, BaseSequence: baseSequence}, l.steady())
 }
 
@@ -193,6 +194,7 @@ func (l *Log) rememberUncertain(r *request) {
 
 // rememberRejectedLocked records a batch if the log does not know its producer yet.
 func (l *Log) rememberRejectedLocked(h *batch.Header) {
+	l.appendMu.AssertHeld()
 	if _, known := l.table.Info(h.Producer.ID); !known {
 		l.refusals.Add(h, l.steady())
 	}

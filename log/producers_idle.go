@@ -142,6 +142,7 @@ func (l *Log) saveIdleTimesAtClose() {
 // saveIdleTimes writes the file. After a failure the previous file stays, and an event reports every cause except a
 // shortage. The caller must hold maintainMu.
 func (l *Log) saveIdleTimes() {
+	l.maintainMu.AssertHeld()
 	lived := l.lived()
 	l.idle.savedAfter.Store(lived)
 	var err error

@@ -91,7 +91,9 @@ func (l *readSide) scheduleIndexes() {
 	}
 }
 
-// view is an immutable list of the segments, ascending.
+// view is an immutable list of the segments.
+//
+// Invariant: their base offsets ascend.
 type view struct{ segments []*segment.Segment }
 
 // find returns the index of the segment for an offset: the last one that begins at or before

@@ -233,12 +233,12 @@ func (p *loader) reopenWalked() error {
 			break
 		}
 		// Sealing may have to read the log, so the list must have no retired segment.
-		l.view.Store(&view{slices.Concat(segments, loaded[len(segments):])})
+		l.setSegmentsLocked(slices.Concat(segments, loaded[len(segments):]))
 		if err := p.sealWalked(s, p.plan.Walked[i+1].Files.Base); err != nil {
 			return err
 		}
 	}
-	l.view.Store(&view{segments})
+	l.setSegmentsLocked(segments)
 	l.rollAfter = l.o.Now().UnixMilli()
 	if l.active == nil {
 		s, err := l.createSegment(l.front.LogEnd(), false, 0)
@@ -258,6 +258,7 @@ func (p *loader) reopenWalked() error {
 // sealWalked seals a scanned segment that ends at an offset, or leaves that for later, as if the segment had just
 // been rolled. The caller must hold appendMu.
 func (p *loader) sealWalked(s *segment.Segment, end int64) error {
+	p.log.appendMu.AssertHeld()
 	l := p.log
 	if p.pace != deferData {
 		if err := s.Trim(); err != nil {

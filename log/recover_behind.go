@@ -130,6 +130,7 @@ type deferredSyncs struct {
 
 // runDeferredSyncs makes the syncs that recovery has left, if any. The caller must hold maintainMu.
 func (l *Log) runDeferredSyncs() error {
+	l.maintainMu.AssertHeld()
 	if !l.postponed.unsettled.Load() {
 		return nil
 	}

@@ -28,6 +28,7 @@ func (r *removal) deleteBelow(ctx context.Context, offset int64, superseded bool
 
 // show raises the start that readers see.
 func (r *removal) show(start int64) {
+	r.log.maintainMu.AssertHeld()
 	if l := r.log; start > l.front.LogStart() {
 		l.front.SetStart(start)
 		l.noteRemoval()
@@ -142,11 +143,12 @@ func (r *removal) isCovered(n int) bool {
 
 // removeSegments removes the first n segments from the list and deletes their files.
 func (r *removal) removeSegments(n int) error {
+	r.log.maintainMu.AssertHeld()
 	l := r.log
 	l.appendMu.Lock()
 	v := l.view.Load()
 	gone := v.segments[:n]
-	l.view.Store(&view{v.segments[n:]})
+	l.setSegmentsLocked(v.segments[n:])
 	l.sealing = slices.DeleteFunc(l.sealing, func(s sealing) bool { // no longer necessary
 		found := slices.Contains(gone, s.segment)
 		if found && s.snapshot != nil {
@@ -180,6 +182,7 @@ func (r *removal) removeSegments(n int) error {
 // After a failure the next call continues with the same segment, so that the directory
 // never has a gap.
 func (r *removal) finish() error {
+	r.log.maintainMu.AssertHeld()
 	l := r.log
 	if err := l.swaps.finish(); err != nil || len(r.leftover) == 0 {
 		return err

@@ -127,6 +127,7 @@ func checkRun(raw []byte, gapless bool) (run replicaRun, err error) {
 }
 
 func (l *Log) appendReplicaLocked(raw []byte, run *replicaRun, now int64) error {
+	l.appendMu.AssertHeld()
 	end := l.front.LogEnd()
 	if run.BaseOffset < end || run.BaseOffset > end && l.refusesGaps() {
 		return fmt.Errorf("%w: offset %d, the log ends at %d", ErrUnexpectedOffset, run.BaseOffset, end)
@@ -156,6 +157,7 @@ func (l *Log) appendReplicaLocked(raw []byte, run *replicaRun, now int64) error 
 // storeRunLocked writes and publishes batches that have their offsets. h is the header for which the segment needs
 // room.
 func (l *Log) storeRunLocked(raw []byte, h batch.Header, run *replicaRun, now int64) error {
+	l.appendMu.AssertHeld()
 	if err := l.roomForRunLocked(h, run, now); err != nil {
 		return err
 	}
@@ -184,6 +186,7 @@ func (l *Log) storeRunLocked(raw []byte, h batch.Header, run *replicaRun, now in
 
 // reserveRunLocked is reserveLocked for a run. It also reports whether the run was written ahead.
 func (l *Log) reserveRunLocked(run *replicaRun) (at wal.Target, isStored bool, err error) {
+	l.appendMu.AssertHeld()
 	pos := l.active.Size()
 	if l.journal() != nil && l.ahead.take(pos, run) {
 		l.active.Buffer().Skip()
@@ -199,6 +202,7 @@ func (l *Log) reserveRunLocked(run *replicaRun) (at wal.Target, isStored bool, e
 // applyReplicaLocked adds written batches to the indexes and the producer state one by
 // one, and publishes them.
 func (l *Log) applyReplicaLocked(raw []byte, at wal.Target) error {
+	l.appendMu.AssertHeld()
 	for pos := 0; pos < len(raw); {
 		b, err := batch.Parse(raw[pos:])
 		if err != nil {

@@ -63,6 +63,7 @@ const deletedBytesMin = 256 << 10
 // rollIfMostlyDeleted rolls the active segment if most of it lies below a new log start, because only a rolled
 // segment can be removed. A store has startMove.sweep for that. The caller must hold maintainMu.
 func (l *Log) rollIfMostlyDeleted(start int64) error {
+	l.maintainMu.AssertHeld()
 	segments := l.view.Load().segments
 	active := segments[len(segments)-1]
 	if l.o.isInStore() || start <= active.Base {

@@ -19,6 +19,7 @@ const sealingMax = 16
 
 // mayRollLocked returns lackSeal if another roll would exceed sealingMax.
 func (l *Log) mayRollLocked() error {
+	l.appendMu.AssertHeld()
 	if len(l.sealing) < sealingMax {
 		return nil
 	}
@@ -65,6 +66,7 @@ func (l *Log) sealable() bool {
 // segment may exist, and appends to the old one would overlap it. The append lock is released
 // while the file is created.
 func (l *Log) rollLocked(base, now, room int64) error {
+	l.appendMu.AssertHeld()
 	if len(l.ahead.frames) > 0 {
 		return lackErasure
 	}
@@ -99,6 +101,7 @@ func (l *Log) rollLocked(base, now, room int64) error {
 // createNextLocked creates the segment at base. Even a prepared file must get its name now, which can take long
 // on a busy file system. It therefore releases appendMu meanwhile, and keeps other appends out.
 func (l *Log) createNextLocked(base int64, prepared bool, room int64) (s *segment.Segment, err error) {
+	l.appendMu.AssertHeld()
 	l.unlockedIO(appendlock.Roll, func() { s, err = l.createSegment(base, prepared, room) })
 	switch {
 	case !l.life.is(stageClosed):
@@ -119,6 +122,7 @@ func (l *Log) createSegment(base int64, prepared bool, room int64) (*segment.Seg
 
 // activateLocked makes a new segment the active one.
 func (l *Log) activateLocked(s *segment.Segment, now int64) {
+	l.appendMu.AssertHeld()
 	l.active, l.rollAfter, l.opening.asLeft = s, now, false
 	l.ahead.floor = 0
 	l.unsyncedNames.Add(1)
@@ -127,7 +131,7 @@ func (l *Log) activateLocked(s *segment.Segment, now int64) {
 		segments = v.segments
 	}
 	// Readers of earlier lists do not look behind their end, so the array is shared.
-	l.view.Store(&view{append(segments, s)})
+	l.setSegmentsLocked(append(segments, s))
 }
 
 // Roll starts a new segment, unless the active one is empty. The old one is sealed in the
@@ -167,6 +171,7 @@ func (l *Log) maintain() error {
 // releasePrepared removes the prepared segment to get space for an operation that frees more.
 // The caller must hold maintainMu.
 func (l *Log) releasePrepared() error {
+	l.maintainMu.AssertHeld()
 	l.advance.fileMu.Lock()
 	defer l.advance.fileMu.Unlock()
 	return l.advance.removeNext()
@@ -176,6 +181,7 @@ func (l *Log) releasePrepared() error {
 // completely in the journal, because the journal may be waiting for maintainMu. After
 // ErrNoSpace it can be called again. The caller must hold maintainMu.
 func (l *Log) sealAll() error {
+	l.maintainMu.AssertHeld()
 	if err := l.checkDir(); err != nil { // Checkpoints, deletions and truncations all begin here.
 		return err
 	}
@@ -259,6 +265,7 @@ func (l *Log) storeSnapshot(file []byte, offset int64) error {
 // truncatedFrom returns the lowest offset to which the log can be truncated, now and after a
 // crash. The caller must hold maintainMu.
 func (l *Log) truncatedFrom() int64 {
+	l.maintainMu.AssertHeld()
 	highWatermark := l.front.HighWatermark()
 	if l.o.Replicated { // transactions that were completed above it are not stable after a crash
 		return min(highWatermark, l.markRecorded)
@@ -272,6 +279,7 @@ func (l *Log) truncatedFrom() int64 {
 // snapshotNow writes a snapshot at the log end, or at the end of the last sealed segment if
 // appends are too fast. The caller must hold maintainMu.
 func (l *Log) snapshotNow() error {
+	l.maintainMu.AssertHeld()
 	if err := l.sealAll(); err != nil {
 		return err
 	}
@@ -312,6 +320,7 @@ func (l *Log) snapshotNow() error {
 // batches after it. The caller must hold maintainMu, and everything below offset must be on the
 // disk.
 func (l *Log) snapshotAt(offset int64) error {
+	l.maintainMu.AssertHeld()
 	table, err := l.producersAt(offset)
 	if err == nil {
 		err = l.indexBelow(offset)

@@ -56,6 +56,7 @@ var errRewound = errors.New("log: the log was rewound during a deletion")
 
 // isRewound reports whether the move must end with errRewound. The caller must hold maintainMu.
 func (m *startMove) isRewound() bool {
+	m.log.maintainMu.AssertHeld()
 	return frontier.Target{Offset: m.start, Generation: m.generation}.IsTruncated()
 }
 
@@ -218,6 +219,7 @@ func recordStarts(ctx context.Context, moves []*startMove) {
 // enter enters points with the new start. If shared is nil, it also writes them. The caller must hold
 // maintainMu.
 func (m *startMove) enter(ctx context.Context, shared sharedCheckpoints) error {
+	m.log.maintainMu.AssertHeld()
 	l := m.log
 	if m.isRewound() {
 		return errRewound
@@ -237,6 +239,7 @@ func (m *startMove) enter(ctx context.Context, shared sharedCheckpoints) error {
 // withdraw takes the start out of later points, and returns the error for its cause. The caller must
 // hold maintainMu.
 func (m *startMove) withdraw(cause error) error {
+	m.log.maintainMu.AssertHeld()
 	m.log.removal.forget(m.start)
 	return fmt.Errorf("record the log start %d: %w", m.start, cause)
 }

@@ -152,6 +152,7 @@ const (
 // can go on: after idle files were closed, or after a pause in which others may close some.
 // The caller holds maintainMu and no other lock.
 func (l *Log) mayTruncateAgain(err error, try int) bool {
+	l.maintainMu.AssertHeld()
 	if !vfs.IsOutOfFiles(err) || try > truncateTries || l.life.is(stageClosing) {
 		return false
 	}
@@ -164,6 +165,7 @@ func (l *Log) mayTruncateAgain(err error, try int) bool {
 // truncateFiles cuts the files of a log that keeps appends out. After an error that means
 // that no descriptor was left it can be called again.
 func (l *Log) truncateFiles(t *truncation) error {
+	l.maintainMu.AssertHeld()
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
 	l.appendMu.Lock()
@@ -284,6 +286,7 @@ func (l *Log) checkPlain(segments []*segment.Segment, pos int64) error {
 // lowerPoints records points from which recovery accepts a log that ends at offset. After a shortage, or if ctx
 // has ended, nothing has changed. The caller must hold maintainMu.
 func (l *Log) lowerPoints(ctx context.Context, offset int64) error {
+	l.maintainMu.AssertHeld()
 	points := l.points()
 	points.RecoveryPoint = min(points.RecoveryPoint, offset)
 	points.HighWatermark = min(points.HighWatermark, offset)
@@ -338,6 +341,7 @@ func (l *Log) epochsEnd(offset int64) int64 {
 // changes nothing: if they were removed only in memory, they would return after a restart, for
 // the batches that follow. The caller must hold appendMu.
 func (l *Log) dropEpochs(offset int64) error {
+	l.appendMu.AssertHeld()
 	before := l.epochs.Stored()
 	l.epochs.TruncateEnd(offset)
 	if l.alone.points != nil && len(l.epochs.Stored()) == len(before) { // Other changes can wait for a checkpoint.
@@ -408,12 +412,15 @@ func (l *Log) truncateMemory(v *view, i int, pos int64) error {
 // point, after truncateMemory. Readers continue meanwhile, since the list of segments that
 // they load never has a retired one.
 func (l *Log) truncateLocked(v *view, i int, t *truncation) error {
+	l.maintainMu.AssertHeld()
+	l.flushMu.AssertHeld()
+	l.appendMu.AssertHeld()
 	l.syncedOffset.Store(min(l.syncedOffset.Load(), t.offset))
 	l.recoveryPoint = min(l.recoveryPoint, t.offset)
 	if err := l.truncateSnapshots(t); err != nil {
 		return err
 	}
-	l.view.Store(&view{v.segments[: i+1 : i+1]}) // earlier lists keep what was behind it
+	l.setSegmentsLocked(v.segments[: i+1 : i+1]) // earlier lists keep what was behind it
 	if i+1 < len(v.segments) {
 		t.removed = slices.Clone(v.segments[i+1:])
 		slices.Reverse(t.removed) // the last is removed first, so that there is never a hole
@@ -435,7 +442,7 @@ func (l *Log) truncateLocked(v *view, i int, t *truncation) error {
 	}
 	l.metrics.damage.cut(t.offset)
 	old, segments := v.segments[i], append(v.segments[:i:i], active)
-	l.view.Store(&view{segments})
+	l.setSegmentsLocked(segments)
 	l.active, l.rollAfter = active, l.o.Now().UnixMilli()
 	l.indexed[active.Base] = -indexLagMax // No checkpoint may leave the index files as they are.
 	if err := old.Retire(); err != nil {
@@ -502,6 +509,7 @@ func (l *Log) truncateEpochs(offset int64) error {
 // whose marker was removed limit the last stable offset as completed ones do, because none of
 // these markers was below the high watermark.
 func (l *Log) rebuildProducers(end int64) error {
+	l.appendMu.AssertHeld()
 	table, err := l.producersAt(end)
 	if err != nil {
 		return err

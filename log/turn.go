@@ -99,6 +99,7 @@ func (l *Log) unlockedIO(h appendlock.Holder, do func()) {
 
 // releaseLocked lets appends in again. A log that has failed meanwhile can now give back its write buffer.
 func (l *Log) releaseLocked(h appendlock.Holder) {
+	l.appendMu.AssertHeld()
 	l.appendMu.ReleaseLocked(h)
 	if l.life.latched() != nil {
 		l.o.Workers.requestMemoryIfAwaited()

@@ -79,6 +79,7 @@ func (l *Log) setWriter() error {
 
 // reserveLocked returns where an append of size bytes is stored, or what it lacks.
 func (l *Log) reserveLocked(offset int64, size int) (wal.Target, error) {
+	l.appendMu.AssertHeld()
 	w := l.writer.Load()
 	if w == nil {
 		return 0, lackWriter
@@ -106,6 +107,7 @@ func (l *Log) reserveLocked(offset int64, size int) (wal.Target, error) {
 // arguments see wal.Buffer.Put. It returns the copy in the write buffer, or nil if the batch is in
 // the segment file.
 func (l *Log) storeLocked(at wal.Target, h *batch.Header, b batch.Batch, d *batch.Draft) ([]byte, error) {
+	l.appendMu.AssertHeld()
 	if at == wal.TargetBuffer && l.active.Buffer().Room() >= h.Size { // A run loses its room at the first error.
 		// After an error oncelog.tail has no block for it; the segment has. The journal's buffer is
 		// not mapped: there the bytes of the caller have failed.
@@ -162,6 +164,7 @@ func encode(d *batch.Draft, dst []byte, h *batch.Header) (err error) {
 // writeLocked writes batches, given in two parts, into the segment file behind the published bytes. It releases
 // appendMu meanwhile, because any write can wait for the disk.
 func (l *Log) writeLocked(at wal.Target, head, rest []byte) (err error) {
+	l.appendMu.AssertHeld()
 	l.vecs = [2][]byte{head, rest}
 	if at == wal.TargetSynced {
 		err = l.writeSynced(l.vecs[:])

@@ -4,11 +4,23 @@
 // "invariants" turns on; every test target of the Makefile sets it.
 package invariant
 
-import "fmt"
+import (
+	"fmt"
+	"sync"
+)
 
 // Check panics unless ok. The arguments are only formatted when it does.
 func Check(ok bool, format string, args ...any) {
 	if !ok {
 		panic("oncelog: invariant broken: " + fmt.Sprintf(format, args...))
+	}
+}
+
+// Held panics if Enabled is set and mu is not locked. A mutex does not know its holder, so Held misses a mistake
+// while another goroutine holds mu. The simulators run one goroutine at a time, which makes that rare.
+func Held(mu *sync.Mutex) {
+	if Enabled && mu.TryLock() {
+		mu.Unlock()
+		Check(false, "a function was called without the lock that it needs")
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"runtime"
 	"sync"
 	"sync/atomic"
+
+	"github.com/oncelog/oncelog/internal/basics/invariant"
 )
 
 // Handover is a mutex for callers that leave their work to the holder if they cannot lock it. Such a caller records
@@ -39,6 +41,13 @@ func (h *Handover) LockOrHandOver() bool {
 
 // TryLock implements Mutex. Handovers call LockOrHandOver instead, so that they do not compile with a sync.Mutex.
 func (h *Handover) TryLock() bool { return h.LockOrHandOver() }
+
+// AssertHeld panics if h is not locked. Without the build tag "invariants" it does nothing.
+func (h *Handover) AssertHeld() {
+	if invariant.Enabled {
+		invariant.Held(&h.mu)
+	}
+}
 
 // Unlock unlocks h. The holder stops counting first, or it could still be handed work after a later holder has come and gone.
 func (h *Handover) Unlock() {

@@ -83,6 +83,7 @@ func (t *Table) ApplyData(h *batch.Header, now int64) {
 	if e.next != 0 { // otherwise it is the last of its list
 		t.touch(handle)
 	}
+	t.checkLinks(handle)
 }
 
 func (t *Table) applyMarker(h *batch.Header, m *batch.Marker, now int64) (CompletedTxn, bool) {

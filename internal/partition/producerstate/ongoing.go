@@ -4,6 +4,7 @@ import (
 	"iter"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/invariant"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
@@ -47,10 +48,12 @@ func (t *Table) link(handle uint32) {
 	} else {
 		t.entries.at(e.next).prev = handle
 	}
+	t.checkLinks(handle)
 }
 
 // unlink removes an entry from its list.
 func (t *Table) unlink(handle uint32) {
+	t.checkLinks(handle)
 	e := t.entries.at(handle)
 	l := t.listOf(e)
 	if e.prev == 0 {
@@ -79,6 +82,27 @@ func (t *Table) relink(from, to uint32) {
 		l.tail = to
 	} else {
 		t.entries.at(e.next).prev = to
+	}
+}
+
+// checkLinks checks the invariant of the lists at one entry, in constant time. It is empty in a release build.
+func (t *Table) checkLinks(handle uint32) {
+	if !invariant.Enabled {
+		return
+	}
+	e := t.entries.at(handle)
+	l := t.listOf(e)
+	fitsPrev, fitsNext := l.head == handle, l.tail == handle
+	if e.prev != 0 {
+		prev := t.entries.at(e.prev)
+		fitsPrev = prev.next == handle && t.listOf(prev) == l && prev.txnFirst <= e.txnFirst
+	}
+	if e.next != 0 {
+		next := t.entries.at(e.next)
+		fitsNext = next.prev == handle && t.listOf(next) == l && e.txnFirst <= next.txnFirst
+	}
+	if !fitsPrev || !fitsNext {
+		invariant.Check(false, "a producer is in the wrong list, or at the wrong place: %+v", e.info())
 	}
 }
 

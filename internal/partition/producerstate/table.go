@@ -28,7 +28,7 @@ type Table struct {
 	recent       *entry
 	recentHandle uint32
 
-	// Each entry is in exactly one of these lists.
+	// Invariant: each entry is in the one list that listOf names, and ongoing is sorted.
 	ongoing       list // producers with an ongoing transaction, by its first offset
 	plain         list // other producers without a marker so far, idlest first
 	transactional list // other producers with a marker, idlest first
@@ -158,6 +158,7 @@ func (t *Table) remove(handle uint32) {
 		}
 		t.relink(end, handle)
 		*e = *moved
+		t.checkLinks(handle)
 	}
 	t.entries.pop()
 	t.limit.add(-1)
