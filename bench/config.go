@@ -148,6 +148,8 @@ type Config struct {
 	pace  pace
 	meter *timeline.Meter // set during the rounds of the side that has a timeline
 	isRun bool            // Run measures operations, so a long run has a timeline
+	// isKeyed makes each transaction write one batch, to the partition that its key selects.
+	isKeyed bool
 	// omitsBuilding stops the clock while batches are built. It is only for one writer that is compared with its
 	// references: a cost that all of them pay would bring their ratios closer to 1.
 	omitsBuilding bool
@@ -377,6 +379,9 @@ func (c *Config) name() string {
 	}
 	if c.Workload == Dedup {
 		n += fmt.Sprintf("/producers=%d", c.Producers)
+	}
+	if c.isKeyed {
+		n += keyedPart
 	}
 	if c.WithOffsets {
 		n += "/offsets"

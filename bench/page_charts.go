@@ -86,6 +86,7 @@ func describe(name string, c *Config) string {
 	add(c.Rate > 0, strconv.FormatFloat(c.Rate, 'f', -1, 64)+" per second")
 	add(c.FlushEvery > 0, "flushes every "+c.FlushEvery.String())
 	add(c.Timed && level == "os" && c.Workload == Append, "timed")
+	add(strings.Contains(name, keyedPart), "one key per transaction")
 	add(c.WithOffsets, "with offsets")
 	add(c.Direct, "direct")
 	add(c.ParallelJournal != nil, "parallel journal "+onOrOff(c.ParallelJournal != nil && *c.ParallelJournal))

@@ -5,6 +5,9 @@ import (
 	"path/filepath"
 )
 
+// keyedTransactions is the work of a service that writes to an ordinary topic: one keyed record in each transaction.
+var keyedTransactions = Config{Workload: Txn, Partitions: 100, Bytes: 128 << 20, isKeyed: true}
+
 // transactionTrials returns the trials of goal P9. They measure the latency of one
 // producer, from the begin of a transaction until readers see it, how many transactions
 // share a flush, and what it costs to accept a record of a queue in each.
@@ -21,6 +24,10 @@ func transactionTrials(s *scale) []trial {
 		})
 	}
 	return append(trials, trial{
+		config: keyedTransactions,
+		goals: []goal{{id: "P9/keyed", what: "median latency, 1 keyed record, 100 partitions", metric: MetricP50,
+			reference: "raw flush", bound: atMost(1.5)}},
+	}, trial{
 		config: Config{Workload: Txn, Writers: 64, Partitions: 1, Bytes: 128 << 20},
 		goals: []goal{{id: "P9/64", what: "disk flushes per transaction, 64 producers", metric: unitFlushes,
 			engine: "flushes", bound: atMost(0.05)}, serialRow("P9/64", "transaction, 64 producers")},

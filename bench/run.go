@@ -250,7 +250,7 @@ func (c Config) Estimate() Estimate {
 
 // coordinatorBytes returns the size of the records of coordinators, which are not deleted between rounds.
 func (c *Config) coordinatorBytes() int64 {
-	return int64(c.Rounds+1) * (c.Bytes/c.transactionBytes() + 1) * int64(transactionRecords+c.Partitions*participantBytes)
+	return int64(c.Rounds+1) * (c.Bytes/c.transactionBytes() + 1) * (transactionRecords + c.participants()*participantBytes)
 }
 
 // Bytes in the log for each transaction, and for each of its partitions, including the

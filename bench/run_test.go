@@ -19,7 +19,7 @@ func small(w Workload) Config {
 		RecordBytes: 256, SegmentBytes: 1 << 20, Producers: 7, Transactions: 5, Limits: true}
 }
 
-func workspace(t *testing.T) *Workspace {
+func workspace(t testing.TB) *Workspace {
 	t.Helper()
 	w, err := OpenWorkspace(filepath.Join(t.TempDir(), "bench"))
 	if err != nil {

@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -15,6 +16,9 @@ const (
 	MetricRecords Metric = "records/s"
 	unitFlushes   Metric = "flushes/txn"
 )
+
+// keyedPart is in the names of the results of keyed transactions.
+const keyedPart = "/keyed"
 
 // txnSides returns a side whose producers each run one transaction after the other, sides
 // for the records and flushes of the same rounds, and a reference that writes and flushes
@@ -40,16 +44,24 @@ func (c *Config) txnSides(dir string) []namedSide {
 	return sides
 }
 
-// transactionBytes returns the approximate size of the batches of a transaction, one in
-// each partition.
-func (c *Config) transactionBytes() int64 { return int64(c.Partitions) * c.batchBytes() }
+// participants returns the number of partitions to which a transaction writes a batch.
+func (c *Config) participants() int64 {
+	if c.isKeyed {
+		return 1
+	}
+	return int64(c.Partitions)
+}
+
+// transactionBytes returns the approximate size of the batches of a transaction.
+func (c *Config) transactionBytes() int64 { return c.participants() * c.batchBytes() }
 
 // transacting is the job of running transactions. Each writer has one producer. A
-// transaction has a batch in each partition, and offsets if the configuration asks for
+// transaction has a batch for each participant, and offsets if the configuration asks for
 // them. It is committed or aborted.
 type transacting struct {
 	engine    *engine
 	producers []*oncelog.Producer
+	keys      [][8]byte // of each writer
 	message   oncelog.Message
 	// Figures of the last round.
 	records, flushes float64
@@ -62,7 +74,7 @@ func (t *transacting) side() *turns {
 		before := t.deviceFlushes()
 		return func(s *sample) {
 			c := t.engine.config
-			t.records = perSecond(s.ops*int64(c.RecordsPerBatch)*int64(c.Partitions), s.elapsed)
+			t.records = perSecond(s.ops*int64(c.RecordsPerBatch)*c.participants(), s.elapsed)
 			t.flushes = float64(t.deviceFlushes()-before) / float64(max(s.ops, 1))
 		}
 	}
@@ -90,6 +102,7 @@ func (t *transacting) begin(ctx context.Context) error {
 	c := t.engine.config
 	t.message.Value = valueOf(c.RecordBytes)
 	t.producers = t.producers[:0]
+	t.keys = make([][8]byte, c.Writers)
 	for i := range c.Writers {
 		p, err := t.engine.store.NewProducer(ctx, oncelog.ProducerOptions{
 			TransactionalID: fmt.Sprintf("bench-%d", i), Linger: time.Hour, BatchBytes: int(2*c.batchBytes() + 4096),
@@ -108,12 +121,14 @@ func (t *transacting) once(ctx context.Context, writer int, n int64) (int64, err
 	if err != nil {
 		return 0, err
 	}
-	for _, tp := range t.engine.partitions {
-		for range c.RecordsPerBatch {
-			if _, err := x.SendTo(ctx, tp, t.message); err != nil {
-				return 0, err
-			}
-		}
+	// The first transaction is not measured. It uses all partitions, as a producer that has run for a while has done.
+	if c.isKeyed && n > 0 {
+		err = t.sendKeyed(ctx, x, binary.BigEndian.AppendUint64(t.keys[writer][:0], uint64(n)))
+	} else {
+		err = t.sendToAll(ctx, x)
+	}
+	if err != nil {
+		return 0, err
 	}
 	if c.WithOffsets {
 		if err := x.SendOffsets(ctx, groupName(writer), oncelog.OffsetOf(t.engine.partitions[0], n)); err != nil {
@@ -129,6 +144,26 @@ func (t *transacting) once(ctx context.Context, writer int, n int64) (int64, err
 		return 0, err
 	}
 	return size, x.Abort(ctx)
+}
+
+func (t *transacting) sendToAll(ctx context.Context, x *oncelog.Txn) error {
+	for _, tp := range t.engine.partitions {
+		for range t.engine.config.RecordsPerBatch {
+			if _, err := x.SendTo(ctx, tp, t.message); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (t *transacting) sendKeyed(ctx context.Context, x *oncelog.Txn, key []byte) error {
+	for range t.engine.config.RecordsPerBatch {
+		if _, err := x.Send(ctx, topicName, oncelog.Message{Key: key, Value: t.message.Value}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func groupName(n int) string { return fmt.Sprintf("bench-group-%d", n) }

@@ -3,6 +3,8 @@ package bench
 import (
 	"testing"
 	"time"
+
+	"github.com/oncelog/oncelog"
 )
 
 // TestTransacting: half of the transactions are aborted, the others commit their offsets,
@@ -82,5 +84,53 @@ func TestCommitting(t *testing.T) {
 		if err != nil || len(d.Committed) != 4 || d.Committed[3].Offset == 0 {
 			t.Errorf("group %d: %+v, %v; want an offset of all 4 partitions", g, d, err)
 		}
+	}
+}
+
+// TestTransacting_Keyed checks that the first transaction uses all partitions, and each later one has one keyed record.
+func TestTransacting_Keyed(t *testing.T) {
+	c := keyedTransactions
+	c.Partitions, c.Level = 4, "os"
+	c = c.withDefaults()
+	x := &transacting{engine: newEngine(&c, t.TempDir())}
+	if err := x.open(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		if err := x.close(); err != nil {
+			t.Error(err)
+		}
+	}()
+	for n := range int64(41) {
+		if size, err := x.once(t.Context(), 0, n); err != nil || size != c.batchBytes() {
+			t.Fatalf("%d bytes, %v; want one batch", size, err)
+		}
+	}
+	records := map[string]int{}
+	err := x.engine.store.ReadTopic(t.Context(), topicName, func(r *oncelog.Record) error {
+		records[string(r.Key)]++
+		if isFirst := r.Offset == 0; isFirst != (r.Key == nil) {
+			t.Errorf("offset %d has the key %q", r.Offset, r.Key)
+		}
+		return nil
+	})
+	if err != nil || len(records) != 41 || records[""] != 4 {
+		t.Errorf("%v, %v; want 4 records without a key, and 40 keys", records, err)
+	}
+}
+
+// BenchmarkKeyed measures the suite's keyed transactions for the published table, with rounds like those of "bench txn".
+func BenchmarkKeyed(b *testing.B) {
+	for _, level := range []string{"fsync", "os"} {
+		b.Run(level, func(b *testing.B) {
+			c := keyedTransactions
+			c.Level, c.Rounds, c.Bytes = level, b.N, 0
+			r, err := Run(b.Context(), workspace(b), c)
+			if err != nil {
+				b.Fatal(err)
+			}
+			_, rates := r.Results[0].rates()
+			b.ReportMetric(spreadOf(rates).Median, "rate-engine-ops/s")
+		})
 	}
 }
