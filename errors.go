@@ -9,6 +9,7 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/store/recentid"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
@@ -177,16 +178,13 @@ var (
 	// ErrFeatureLevel: two-phase commit needs a cluster whose nodes all support it. Fatal.
 	ErrFeatureLevel = txn.ErrFeatureLevel
 	// ErrTooManyIDs: SendOnce has refused a new id, because the topic has Options.OnceIDsMax. Retriable.
-	ErrTooManyIDs = errors.New("oncelog: too many ids within the window")
+	ErrTooManyIDs = recentid.ErrTooMany
 	// ErrAborted: the record was sent in a transaction that was aborted.
 	ErrAborted = errors.New("oncelog: the transaction was aborted")
 )
 
 // errPartlySent makes an error of SendAndWait fatal, because repeating the call would store its first records twice.
 var errPartlySent = errors.New("oncelog: only the first records were sent, and their Acks have their outcome")
-
-// errIDsUnknown makes an error of SendOnce retriable if the store does not know yet whether an id is new.
-var errIDsUnknown = errors.New("oncelog: some recent ids are not known")
 
 // ClassOf returns the class of an error of a producer, transaction, group, queue or append. The class
 // determines what to do next:
@@ -214,7 +212,7 @@ func ClassOf(err error) Class {
 		return ClassFatal
 	case errors.Is(err, ErrAbortNeeded), errors.Is(err, ErrLockExpired) && !errors.Is(err, ErrOutcomeUnknown):
 		return ClassAbortable
-	case errors.Is(err, ErrUnstable), errors.Is(err, ErrTooManyIDs), errors.Is(err, errIDsUnknown):
+	case errors.Is(err, ErrUnstable), errors.Is(err, ErrTooManyIDs), errors.Is(err, recentid.ErrUnknown):
 		return ClassRetriable
 	}
 	return txn.ClassOf(err)

@@ -161,3 +161,8 @@ func (l *Log) waitFlush(ctx context.Context, t frontier.Target) error {
 	}
 	return err
 }
+
+// FlushFor reports whether Await waits for a flush at a level, and returns the journal that makes it, or nil.
+func (h held) FlushFor(level Durability) (j *wal.Journal, flushes bool) {
+	return h.log.journal(), max(level, h.log.level()) == DurabilityFsync
+}

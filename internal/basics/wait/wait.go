@@ -36,6 +36,7 @@ package wait
 import (
 	"context"
 	"errors"
+	"runtime"
 	"sync/atomic"
 	"time"
 )
@@ -133,5 +134,22 @@ func Sleep(ctx context.Context, d time.Duration) error {
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
+	}
+}
+
+// Limits of Yield, which are checked between two yields. The second one is for tests in which time stands still.
+const (
+	yieldTimeMax = 100 * time.Microsecond
+	yieldsMax    = 1000
+)
+
+// Yield lets the goroutines that are ready run, at least once, and until isDone returns true or a moment has passed.
+func Yield(isDone func() bool) {
+	began := time.Now()
+	for range yieldsMax {
+		runtime.Gosched()
+		if isDone() || time.Since(began) > yieldTimeMax {
+			return
+		}
 	}
 }

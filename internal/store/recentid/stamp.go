@@ -115,6 +115,9 @@ func EachOriginal(records *batch.Records, b batch.Batch, origin Origin, do func(
 			continue
 		}
 		s := Stamp{Run: binary.BigEndian.Uint64(stamp), Lived: int64(binary.BigEndian.Uint64(stamp[8:]))}
+		if s.Lived < 0 { // No store writes that, and an age could overflow.
+			continue
+		}
 		do(Original{Stamp: s, ID: id, Offset: r.Offset, Timestamp: r.Timestamp})
 	}
 	return records.Err()

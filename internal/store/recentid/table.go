@@ -38,11 +38,31 @@ type Table struct {
 	window int64 // in ms
 	tick   int64 // the unit of expiry, in ms
 
-	now      int64 // in ms
-	nowTick  uint32
-	len      int
-	expiring map[uint32]int // how many ids expire at each later tick
-	shards   []shard        // nil until an id is added, and after Shrink has found none
+	now     int64 // in ms
+	nowTick uint32
+	kept    tally   // of the ids, by their expiry
+	counted tally   // of the ids, by the tick from which they do not count for the limit any more
+	shards  []shard // nil until an id is added, and after Shrink has found none
+}
+
+// tally counts ids by a tick that is at most a window and two ticks ahead.
+type tally struct {
+	total int
+	until [2 * ticksPerWindow]int // by the tick, modulo the length
+}
+
+func (c *tally) at(tick uint32) int { return c.until[tick%uint32(len(c.until))] }
+
+func (c *tally) add(tick uint32, n int) {
+	c.until[tick%uint32(len(c.until))] += n
+	c.total += n
+}
+
+// pass removes the ids of the ticks after from, up to and including to.
+func (c *tally) pass(from, to uint32) {
+	for tick := from + 1; tick <= to && c.total > 0; tick++ {
+		c.add(tick, -c.at(tick))
+	}
 }
 
 type shard struct {
@@ -64,6 +84,7 @@ const (
 
 	// These are the shares of a shard's slots that are in use, in percent. An id takes 40 to 70 bytes.
 	fillMax     = 80
+	fillLoaded  = 70 // With its 32 bytes in the Survey, an id then takes 78.
 	fillRebuilt = 56
 	fillMin     = 46
 
@@ -77,7 +98,7 @@ const (
 // NewTable returns a table that keeps each id for window, and for at most one Tick longer.
 func NewTable(window time.Duration) *Table {
 	ms := window.Milliseconds() + 1 // Times are rounded down.
-	return &Table{window: ms, tick: Tick(window).Milliseconds(), nowTick: removed, expiring: map[uint32]int{}}
+	return &Table{window: ms, tick: Tick(window).Milliseconds(), nowTick: removed}
 }
 
 // Tick returns the interval at which the ids of a table expire.
@@ -87,22 +108,22 @@ func Tick(window time.Duration) time.Duration {
 
 // Advance sets the running time in ms, unless the table has a later one.
 func (t *Table) Advance(now int64) {
-	t.now = max(t.now, now)
-	tick := uint32(t.now/t.tick) + removed
-	if tick == t.nowTick {
+	if now <= t.now {
 		return
 	}
+	t.now = now
+	tick := uint32(now/t.tick) + removed
+	t.kept.pass(t.nowTick, tick)
+	t.counted.pass(t.nowTick, tick)
 	t.nowTick = tick
-	for expiry, n := range t.expiring {
-		if expiry <= tick {
-			t.len -= n
-			delete(t.expiring, expiry)
-		}
-	}
 }
 
 // Len returns the number of ids that have not expired.
-func (t *Table) Len() int { return t.len }
+func (t *Table) Len() int { return t.kept.total }
+
+// Count returns the number of ids that count for the limit. It leaves out the loaded ids that are probably older than
+// the window, although that is not certain enough to forget them.
+func (t *Table) Count() int { return t.counted.total }
 
 // Find returns the place of an id.
 func (t *Table) Find(d Digest) (Place, bool) {
@@ -113,23 +134,16 @@ func (t *Table) Find(d Digest) (Place, bool) {
 	return Place{s.partition, s.offset}, s.expiry > t.nowTick
 }
 
-// Covers reports whether an age in ms is within the window.
-func (t *Table) Covers(age int64) bool { return age < t.window }
-
-// Reserve makes room for about n ids in a new table, so that adding them needs no rebuilds.
-func (t *Table) Reserve(n int) {
-	if n < Shards {
-		return
+// expiryOf returns the first tick at which an id with an age in ms has left the window.
+func (t *Table) expiryOf(age int64) uint32 {
+	if age >= t.window {
+		return removed
 	}
-	t.shards = make([]shard, Shards)
-	for i := range t.shards {
-		t.shards[i].rebuild(t.nowTick, n/Shards)
-	}
+	return uint32((t.now+t.window-age+t.tick-1)/t.tick) + removed
 }
 
-// Add adds an id with an age that the table covers. If the table has the id, that keeps its place, and gets the later
-// of the two expiries.
-func (t *Table) Add(d Digest, p Place, age int64) {
+// Add adds an id that the table does not have. Its window begins now.
+func (t *Table) Add(d Digest, p Place) {
 	if t.shards == nil {
 		t.shards = make([]shard, Shards)
 	}
@@ -137,19 +151,14 @@ func (t *Table) Add(d Digest, p Place, age int64) {
 	if (in.used+1)*100 > len(in.slots)*fillMax {
 		in.rebuild(t.nowTick, 1)
 	}
-	expiry := uint32((t.now+t.window-age+t.tick-1)/t.tick) + removed
+	expiry := t.expiryOf(0)
 	s := in.find(d)
 	if s.expiry == 0 {
 		in.used++
 	}
-	if s.expiry > t.nowTick {
-		p = Place{s.partition, s.offset}
-		expiry = max(expiry, s.expiry)
-		t.remove(s)
-	}
 	*s = slot{digest: d, offset: p.Offset, partition: p.Partition, expiry: expiry}
-	t.expiring[expiry]++
-	t.len++
+	t.kept.add(expiry, 1)
+	t.counted.add(expiry, 1)
 }
 
 // RemoveFunc removes the ids whose records are lost. It looks at all slots.
@@ -164,20 +173,27 @@ func (t *Table) RemoveFunc(isLost func(Place) bool) {
 	}
 }
 
+// remove removes an id. A slot does not say until when a loaded id counts, so remove takes the latest tick that is
+// possible. Count can then be too low, but never too high.
 func (t *Table) remove(s *slot) {
-	t.expiring[s.expiry]--
-	t.len--
+	for tick := s.expiry; tick > t.nowTick; tick-- {
+		if t.counted.at(tick) > 0 {
+			t.counted.add(tick, -1)
+			break
+		}
+	}
+	t.kept.add(s.expiry, -1)
 	s.expiry = removed
 }
 
 // Shrink releases the memory of expired ids in the nth shard, if it has enough of them.
 func (t *Table) Shrink(n int) {
-	if t.len == 0 {
+	if t.Len() == 0 {
 		t.shards = nil
 		return
 	}
 	in := &t.shards[n]
-	average := t.len / Shards // Counting would read the whole table in each round.
+	average := t.Len() / Shards // Counting would read the whole table in each round.
 	if average*100 < len(in.slots)*fillMin {
 		in.rebuild(t.nowTick, 0)
 	}

@@ -45,9 +45,8 @@ func TestTable_Model(t *testing.T) {
 		case !found && known && age <= window:
 			t.Fatalf("id %d is forgotten after %d ms", id, age)
 		case !found:
-			age = rng.Int64N(window) * rng.Int64N(2)
-			model[id] = entry{Place{rng.Int32N(3), step}, now - age}
-			table.Add(d, model[id].place, age)
+			model[id] = entry{Place{rng.Int32N(3), step}, now}
+			table.Add(d, model[id].place)
 		}
 	}
 	n := 0
@@ -56,7 +55,7 @@ func TestTable_Model(t *testing.T) {
 			n++
 		}
 	}
-	if table.Len() != n {
+	if table.Len() != n || table.Count() != n {
 		t.Errorf("Len is %d, and the table has %d ids", table.Len(), n)
 	}
 }
@@ -67,7 +66,7 @@ func TestTable_BytesPerID(t *testing.T) {
 	for second := range int64(120) {
 		table.Advance(second * 1000)
 		for range min(1000, max(0, 80-second)*50) {
-			table.Add(Digest{rng.Uint64(), rng.Uint64()}, Place{}, 0)
+			table.Add(Digest{rng.Uint64(), rng.Uint64()}, Place{})
 		}
 		for n := range Shards {
 			table.Shrink(n)

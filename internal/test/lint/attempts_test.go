@@ -13,7 +13,6 @@ var triedLocks = map[[2]string]string{
 	{"", "p.gate"}:                           "the caller waits, or a goroutine does that for it",
 	{"", "r.gate"}:                           "the caller waits",
 	{"", "p.enlisting"}:                      "each append adds its own partition",
-	{"", "t.loading"}:                        "the next sweep tries again",
 	{"broker", "o.draining"}:                 "the write fails",
 	{"internal/partition/segment", "s.mu"}:   "the file stays in the ring",
 	{"internal/partition/segment", "w.mu"}:   "the file stays in the ring",

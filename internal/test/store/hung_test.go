@@ -210,6 +210,10 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 	"Producer.SendOnce": func(ctx context.Context, b *hungBed) {
 		_, _, _ = b.producer.SendOnce(ctx, "a", "id", oncelog.Message{})
 	},
+	"Producer.SendOnceAsync": func(ctx context.Context, b *hungBed) {
+		ack, _, _ := b.producer.SendOnceAsync(ctx, "a", "async", oncelog.Message{})
+		_, _ = ack.Record(ctx)
+	},
 	"Producer.SendTo": func(ctx context.Context, b *hungBed) { _, _ = b.producer.SendTo(ctx, b.at, oncelog.Message{}) },
 	"Producer.Transact": func(ctx context.Context, b *hungBed) {
 		_ = b.idle.Transact(ctx, func(ctx context.Context, t *oncelog.Txn) error {

@@ -16,21 +16,21 @@ func TestTopicIDs_SweepDuringClaim(t *testing.T) {
 	if err := s.CreateTopic(t.Context(), "t", TopicConfig{}); err != nil {
 		t.Fatal(err)
 	}
-	ids, err := s.once.loaded(t.Context(), "t")
+	ids, err := s.once.Topic(t.Context(), "t")
 	if err != nil {
 		t.Fatal(err)
 	}
 	d := recentid.DigestOf("a")
 	for range 2 {
-		if c, err := ids.claim(d); err != nil || !c.isGranted {
+		if c, err := ids.Claim(d); err != nil || !c.IsGranted {
 			t.Fatalf("the claim of a free id returns %+v and %v", c, err)
 		}
 		s.Work(t.Context())
-		c, err := ids.claim(d)
-		if err != nil || c.changed == nil {
+		c, err := ids.Claim(d)
+		if err != nil || c.Changed == nil {
 			t.Fatalf("the claim of a claimed id returns %+v and %v", c, err)
 		}
-		ids.noteSent(d, Ack{})
-		<-c.changed
+		ids.NoteSent(d, recentid.Receipt{})
+		<-c.Changed
 	}
 }
