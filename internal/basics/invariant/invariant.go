@@ -2,6 +2,9 @@
 // invariant is a programmer's mistake, never a failing world or bad bytes, and
 // panics. Checks that cost something stand behind Enabled, which the build tag
 // "invariants" turns on; every test target of the Makefile sets it.
+//
+// A panic under a lock can make the cleanup of a test hang. The stacks that the
+// test prints at its timeout then have a call of Check.
 package invariant
 
 import (

@@ -65,7 +65,8 @@ func TestPublish_NoAllocation(t *testing.T) {
 				m.publish(100)
 			}
 			m.publish(int64(5000 + i))
-			m.handle.PublishLarge(0, 0, 1<<20, 0, 1, 1)
+			m.handle.PublishLarge(0, m.end, 1<<20, m.end, m.end+1<<20, 1)
+			m.end += 1 << 20
 		}
 		j.Waiting(1)
 		flushAndFree(j)

@@ -77,6 +77,7 @@ const (
 
 // admission returns which run may start now. The caller holds flushMu.
 func (j *Journal) admission() admission {
+	j.flushMu.AssertHeld()
 	flying := len(j.flights.list)
 	fullRunsMax := overlap.DepthMax
 	if !j.HasFile() {

@@ -86,6 +86,7 @@ func (j *Journal) Block() {
 // runOutOfSpace marks the journal as out of space, and wakes its waiters and those of all members. The caller
 // holds flushMu.
 func (j *Journal) runOutOfSpace() {
+	j.flushMu.AssertHeld()
 	if j.outOfSpace.Swap(true) {
 		return
 	}
@@ -112,6 +113,7 @@ func (j *Journal) Pressure() float64 {
 
 // notePressure updates the result of Pressure. The caller holds flushMu.
 func (j *Journal) notePressure() {
+	j.flushMu.AssertHeld()
 	filled := int64(0)
 	if j.halves[1-j.current].closed {
 		start, _ := j.header.half(j.current)

@@ -38,7 +38,12 @@ type Handle struct {
 	member  Member
 	writer  RangeSyncer // the member, if it is one
 
-	left bool // guarded by queue.mu
+	// Guarded by queue.mu.
+	left bool
+	// next is the offset after the last queued frame. It is kept only for its check.
+	//
+	// Invariant: only a truncation lowers it.
+	next int64
 
 	// Guarded by flushMu.
 	in      [2]bool // whether it has frames in each half

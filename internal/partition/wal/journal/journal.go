@@ -86,7 +86,7 @@ type Journal struct {
 	portions portions
 	flights  flights
 	unwoken  *wakeList
-	// Where the next run goes.
+	// Where the next run goes. Invariant: a run lies within one half, which is not closed.
 	current  int // half
 	pos      int64
 	sequence uint64

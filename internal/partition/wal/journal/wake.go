@@ -12,6 +12,7 @@ var wakeLists = sync.Pool{New: func() any { return new(wakeList) }}
 
 // wakeLater adds a member to those that the next release wakes. The caller holds flushMu.
 func (j *Journal) wakeLater(h *Handle) {
+	j.flushMu.AssertHeld()
 	if h.moved {
 		return
 	}
@@ -24,6 +25,7 @@ func (j *Journal) wakeLater(h *Handle) {
 
 // takeUnwoken returns the members that the caller must wake. The caller holds flushMu.
 func (j *Journal) takeUnwoken() *wakeList {
+	j.flushMu.AssertHeld()
 	list := j.unwoken
 	if list == nil {
 		return nil
