@@ -24,7 +24,7 @@ type Bottleneck struct {
 
 	// These are the shares of each resource that were in use, where 1 is all of it. A share is nil if it
 	// was not measured.
-	Drive      *float64 `json:"drive"`      // the bytes that the store wrote, compared with a bare program's
+	Drive      *float64 `json:"drive"`      // the bytes that the store wrote, compared with the raw drive's
 	Flusher    *float64 `json:"flusher"`    // the serial time, compared with the elapsed time
 	Processors *float64 `json:"processors"` // the processor time, compared with that of all Cores
 
@@ -43,7 +43,7 @@ type usage struct {
 	processors float64 // seconds for each core
 }
 
-// findBottleneck returns the bottleneck of some rounds. driveMBps has the bare drive's rate in each round,
+// findBottleneck returns the bottleneck of some rounds. driveMBps has the raw drive's rate in each round,
 // or is empty. others is the share of the processors that other programs used.
 func findBottleneck(cores int, rounds []usage, driveMBps []float64, others float64) *Bottleneck {
 	var drive, flusher, processors []float64

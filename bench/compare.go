@@ -196,6 +196,9 @@ func machineChanges(a, b *Machine) (changes []OptionChange) {
 		}
 	}
 	differ("CPU", a.CPU, b.CPU)
+	if a.CPUGeneration != "" && b.CPUGeneration != "" { // Reports of release 0.9.0 and earlier lack it.
+		differ("CPU generation", a.CPUGeneration, b.CPUGeneration)
+	}
 	differ("cores", a.Cores, b.Cores)
 	differ("GOMAXPROCS", a.GOMAXPROCS, b.GOMAXPROCS)
 	differ("architecture", a.Arch, b.Arch)

@@ -133,7 +133,7 @@ func TestPage_Cores(t *testing.T) {
 		"<h3>Throughput: 1 KiB records, 1024 writers</h3>",
 		"With 64 cores, the bottleneck is the flusher.",
 		"<title>oncelog, 8: 1,200 MB/s",
-		"<title>bare drive, 8: 5,000 MB/s",
+		"<title>raw drive, 8: 5,000 MB/s",
 		"<title>processors, 16: 75.0 %",
 		"the bottleneck is the processors (drive 6%, flusher 8%, processors 100%)",
 	} {

@@ -9,7 +9,8 @@
 // The engine and its references, called sides, are measured in one process. They
 // alternate, round by round. A figure is the median of the rounds, reported with the smallest
 // and the largest. A ratio is the median of the ratios of neighbouring rounds. Every side
-// warms up before the first round.
+// warms up before the first round. Unless the caller sets the rounds, a suite repeats each of its main figures
+// until it is steady, for at most twelve rounds and as long as its time allows.
 //
 // In a closed loop each writer appends as soon as its last append has returned. In an
 // open loop (Config.Rate) appends are due at fixed times. Latency counts from the due
@@ -20,7 +21,7 @@
 // bursts and sustained appends, and the group "memory" of Limits, leave it out, both for the engine and for
 // its references. They have one writer.
 //
-// Sides that write begin each round with warm memory, except in bursts and in rounds of at most 50 ms:
+// Sides that write begin each round with warm memory, except in bursts, in the group "cores" and in rounds of at most 50 ms:
 // PrepareRound runs first, for the engine and for its references alike.
 //
 // References are minimal code in this package, without the engine. The one named "floor"

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -63,17 +64,18 @@ func (g *goal) text() string {
 	return fmt.Sprintf("%s %g × %s", sign, g.bound.limit, g.reference)
 }
 
+// values returns the figures of the rounds, for the measured side and for its reference.
+func (g *goal) values(all []series) (measured, reference []float64) {
+	return valuesOf(all, cmp.Or(g.engine, "engine"), g.metric), valuesOf(all, g.reference, g.metric)
+}
+
 // row returns the row for the measured series.
 func (g *goal) row(all []series, interrupted bool) Row {
 	r := Row{ID: g.id, What: g.what, Metric: g.metric, Goal: g.text(), ReferenceKind: g.reference, Note: g.note, Interrupted: interrupted}
 	if p := promiseOf(g.id); p.What != "" && g.what != "" {
 		r.What = p.What + ": " + g.what
 	}
-	name := g.engine
-	if name == "" {
-		name = "engine"
-	}
-	measured, reference := valuesOf(all, name, g.metric), valuesOf(all, g.reference, g.metric)
+	measured, reference := g.values(all)
 	if len(measured) == 0 {
 		return r
 	}

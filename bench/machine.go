@@ -32,12 +32,25 @@ type Machine struct {
 	WriteCache string  `json:"write_cache"`  // as the kernel reports it: "write back" needs flushes
 	FlushP50   float64 `json:"flush_p50_us"` // a write of 4 KiB and a flush, in a file that was written before
 	FlushP99   float64 `json:"flush_p99_us"`
+
+	// CPUGeneration is a text such as "family 6, model 143, stepping 8". Virtual machines give the same name to processors
+	// of different generations.
+	CPUGeneration string `json:"cpu_generation,omitempty"`
+}
+
+// Processor returns the name of the processor, with its generation if that is known.
+func (m Machine) Processor() string {
+	if m.CPUGeneration == "" {
+		return m.CPU
+	}
+	return m.CPU + " (" + m.CPUGeneration + ")"
 }
 
 // ThisMachine describes this machine. It measures about 100 flushes in the workspace.
 func ThisMachine(ctx context.Context, w *Workspace) (Machine, error) {
+	cpuinfo := readText("/proc/cpuinfo")
 	m := Machine{
-		CPU: cpuModel(readText("/proc/cpuinfo")), Cores: runtime.NumCPU(), GOMAXPROCS: runtime.GOMAXPROCS(0),
+		CPU: cpuModel(cpuinfo), CPUGeneration: cpuGeneration(cpuinfo), Cores: runtime.NumCPU(), GOMAXPROCS: runtime.GOMAXPROCS(0),
 		Arch: runtime.GOARCH, OS: runtime.GOOS, Go: runtime.Version(), Memory: memoryOf(readText("/proc/meminfo")),
 	}
 	var u unix.Utsname
@@ -78,6 +91,21 @@ func cpuModel(text string) string {
 		}
 	}
 	return part
+}
+
+// cpuGeneration returns the numbers that identify the first x86 processor in the text of /proc/cpuinfo. It leaves out the
+// frequency, which can change from one moment to the next.
+func cpuGeneration(text string) string {
+	first, _, _ := strings.Cut(text, "\n\n")
+	var numbers []string
+	for line := range strings.Lines(first) {
+		key, value, _ := strings.Cut(line, ":")
+		key = strings.TrimPrefix(strings.TrimSpace(key), "cpu ")
+		if key == "family" || key == "model" || key == "stepping" {
+			numbers = append(numbers, key+" "+strings.TrimSpace(value))
+		}
+	}
+	return strings.Join(numbers, ", ")
 }
 
 // memoryOf returns the size of the memory in bytes from the text of /proc/meminfo.

@@ -46,3 +46,20 @@ func TestField(t *testing.T) {
 		}
 	}
 }
+
+func TestMachine_XeonsOfOneName(t *testing.T) {
+	xeon := func(model string) *Machine {
+		one := "processor\t: 0\ncpu family\t: 6\nmodel\t\t: " + model + "\nmodel name\t: Xeon\nstepping\t: 2\ncpu MHz\t\t: 2100.000\n\n"
+		return &Machine{CPU: cpuModel(one + one), CPUGeneration: cpuGeneration(one + one)}
+	}
+	if got, want := xeon("207").Processor(), "Xeon (family 6, model 207, stepping 2)"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	if changes := machineChanges(xeon("85"), xeon("207")); len(changes) != 1 {
+		t.Errorf("two generations differ in %v", changes)
+	}
+	earlier := &Machine{CPU: "Xeon"}
+	if changes := machineChanges(earlier, xeon("207")); changes != nil || earlier.Processor() != "Xeon" {
+		t.Errorf("the %q of an earlier report differs in %v", earlier.Processor(), changes)
+	}
+}

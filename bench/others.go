@@ -115,6 +115,9 @@ func OthersDuring(call func()) float64 {
 type pace struct {
 	least int       // rounds, whatever they take
 	until time.Time // no more rounds that would end after it
+
+	repeated    *goal     // gets further rounds until it is steady; nil: none
+	repeatUntil time.Time // like until, for those rounds
 }
 
 // another reports whether to measure another round after those that are done. Rounds that others

@@ -27,7 +27,8 @@ type Page struct {
 var pageText string
 
 var pageTemplate = template.Must(template.New("page").Funcs(template.FuncMap{
-	"figure": figureText, "share": func(v *float64) string { return fmt.Sprintf("%.0f %%", *v*100) }, "ratio": digits, "metric": metricText, "bytes": about, "percent": func(v float64) string { return fmt.Sprintf("%.0f %%", 100*v) },
+	"between": rangeText,
+	"figure":  figureText, "share": func(v *float64) string { return fmt.Sprintf("%.0f %%", *v*100) }, "ratio": digits, "metric": metricText, "bytes": about, "percent": func(v float64) string { return fmt.Sprintf("%.0f %%", 100*v) },
 }).Parse(pageText))
 
 // WriteHTML writes the page. The error is ErrNotComparable, or that of w.
@@ -135,7 +136,7 @@ func machineFacts(r *Report) []fact {
 	m := &r.Machine
 	device := strings.TrimSpace(m.Device + " " + m.Model)
 	facts := []fact{
-		{"Processor", fmt.Sprintf("%s, %d cores", m.CPU, m.Cores)},
+		{"Processor", fmt.Sprintf("%s, %d cores", m.Processor(), m.Cores)},
 		{"Memory", about(m.Memory)},
 		{"Disk", fmt.Sprintf("%s on %s, write cache: %s", m.FileSystem, device, cmp.Or(m.WriteCache, "not known"))},
 		{"A flush", fmt.Sprintf("%s (p50), %s (p99)", figureText(MetricP50, m.FlushP50), figureText(MetricP50, m.FlushP99))},
@@ -177,6 +178,14 @@ func thousands(v float64) string {
 		text = text[:i] + "," + text[i:]
 	}
 	return text
+}
+
+// rangeText returns the range of some rounds, or "" if it is unknown or has one value.
+func rangeText(m Metric, s *Spread) string {
+	if s == nil || s.Min == s.Max {
+		return ""
+	}
+	return figureText(m, s.Min) + " to " + figureText(m, s.Max)
 }
 
 // figureText returns a figure with its unit.

@@ -13,25 +13,15 @@ import (
 // ownSides are the names of oncelog in results.
 var ownSides = []string{"engine", "oncelog", runSide}
 
-// sideTexts are the names of sides as a page shows them.
+// sideTexts are the names of sides as a page shows them. A reference keeps the name that it has in the JSON and in
+// profiles, with an explanation if that name does not say what it does.
 var sideTexts = map[string]string{
-	"engine":           "oncelog",
-	"floor":            "bare copy and checksum",
-	"prototype":        "bare buffered write",
-	"raw flush":        "bare write and flush",
-	"raw group commit": "bare write and flush", // that writers share
-	"raw write":        "bare write",
-	rawDriveSide:       "bare drive",
-	rawPipelineSide:    "bare pipeline",
-	rawRunSide:         "bare overlapped pipeline",
+	"engine":    "oncelog",
+	"floor":     "floor (copy and checksum)",
+	"prototype": "prototype (buffered write)",
 }
 
-func sideText(side string) string {
-	if name, keeps := strings.CutSuffix(side, keptSuffix); keeps {
-		return sideText(name) + " that keeps its bytes"
-	}
-	return cmp.Or(sideTexts[side], side)
-}
+func sideText(side string) string { return cmp.Or(sideTexts[side], side) }
 
 // levelMemory is the level of other logs that lose an append with the process, until it is
 // flushed.

@@ -102,7 +102,7 @@ func TestPage_Headlines(t *testing.T) {
 	brokers.Profile, brokers.Rows[1].Headline, brokers.Rows[3].Headline = "brokers", true, true // half the rate; not measured
 	page := string(pageOf(t, &Page{Report: logs, Brokers: brokers}))
 	rest := page
-	for _, want := range []string{`<b class="yes">2.00 ×</b> as good as bare write and flush<p>append, p50</p>`, `<b class="no">0.5 ×</b> the rate of`,
+	for _, want := range []string{`<b class="yes">2.00 ×</b> as good as raw flush<p>append, p50</p>`, `<b class="no">0.5 ×</b> the rate of`,
 		"The machine", "<h2>Compared with other logs</h2>", "<h2>Compared with other brokers</h2>"} {
 		var found bool
 		if _, rest, found = strings.Cut(rest, want); !found {
@@ -164,9 +164,10 @@ func TestPage_CompareUnknown(t *testing.T) {
 func TestPage_ForUsers(t *testing.T) {
 	r := pageReport(1)
 	r.Rows[0].Share, r.Rows[0].Noisy = new(0.42), true
+	r.Rows[0].Metric, r.Rows[0].MeasuredRange = MetricMBps, &Spread{Min: 123, Max: 456}
 	page := string(pageOf(t, &Page{Report: r, WithoutGoals: true}))
-	if !strings.Contains(page, ">42 %<") || strings.Count(page, ">noisy<") != 1 {
-		t.Error("the page lacks the share or the one noisy row")
+	if !strings.Contains(page, ">42 %<") || !strings.Contains(page, ">123 MB/s to 456 MB/s<") || strings.Count(page, ">noisy<") != 1 {
+		t.Error("the page lacks the share, the range or the one noisy row")
 	}
 	if found := regexp.MustCompile(`goal|missed|reached|≥|in turn|at level`).FindString(page); found != "" {
 		t.Errorf("the page has %q", found)

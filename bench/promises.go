@@ -65,6 +65,9 @@ func sustainedTrials(s *scale) []trial {
 		}
 		timed := c
 		timed.Timed = true
+		if s.briefTails {
+			timed.Bytes /= 2
+		}
 		c.omitsBuilding = true
 		throughput := goal{id: id, what: "throughput, " + what, metric: MetricMBps, reference: "prototype", bound: atLeast(least)}
 		trials = append(trials,
@@ -117,8 +120,12 @@ func sharedTrials(s *scale) []trial {
 
 // besideTrials returns the trials of goal P5.
 func besideTrials(s *scale) []trial {
+	length := 2 * s.length
+	if s.briefTails {
+		length /= 2
+	}
 	return []trial{{
-		config: Config{Workload: Append, Level: "os", Rate: s.rate, FlushEvery: 20 * time.Millisecond, Length: 2 * s.length},
+		config: Config{Workload: Append, Level: "os", Rate: s.rate, FlushEvery: 20 * time.Millisecond, Length: length},
 		goals: []goal{{id: "P5/1KiB", what: fmt.Sprintf("p99.9 latency, %g appends of 1 KiB per second", s.rate), metric: MetricP999,
 			reference: "prototype", bound: atMost(1.3)}},
 	}}

@@ -145,7 +145,10 @@ type Row struct {
 	Share *float64 `json:"share,omitempty"`
 	// Noisy is set if the rounds were too few, differed too much, or were disturbed by other programs.
 	Noisy bool `json:"noisy,omitempty"`
-	// Bottleneck is what limits the throughput. Only the rows of the suite's group "cores" have one.
+	// MeasuredRange and ReferenceRange have the lowest and the highest round of each side.
+	MeasuredRange  *Spread `json:"measured_range,omitempty"`
+	ReferenceRange *Spread `json:"reference_range,omitempty"`
+	// Bottleneck is what limits the throughput. Only the rows of the suite's groups "bulk" and "cores" have one.
 	Bottleneck *Bottleneck `json:"bottleneck,omitempty"`
 	// Advice says which setting to choose. Only the rows that compare two settings have it.
 	Advice string `json:"advice,omitempty"`

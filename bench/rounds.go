@@ -144,19 +144,28 @@ func runRounds(ctx context.Context, c *Config, sides ...namedSide) (_ []series, 
 		}
 	}
 	var done []round
-	for began := time.Now(); c.another(done, began) && err == nil; {
+	began := time.Now()
+	for c.another(done, began) && err == nil {
 		var r round
 		if r, err = c.round(ctx, all, len(done)+1); err == nil {
 			done = append(done, r)
 		}
 	}
 	for _, r := range calmest(done, c.Rounds) {
-		for i := range all {
-			r.samples[i].others = r.others
-			all[i].samples = append(all[i].samples, r.samples[i])
-		}
+		r.addTo(all)
 	}
-	return all, err
+	if err != nil {
+		return all, err
+	}
+	return all, c.repeatUntilSteady(ctx, all, time.Since(began)/time.Duration(max(len(done), 1)))
+}
+
+// addTo adds the samples of a round to the series of their sides.
+func (r round) addTo(all []series) {
+	for i := range all {
+		r.samples[i].others = r.others
+		all[i].samples = append(all[i].samples, r.samples[i])
+	}
 }
 
 // round measures round n of all sides.
@@ -167,7 +176,7 @@ func (c *Config) round(ctx context.Context, all []series, n int) (r round, err e
 		if n <= c.Rounds {
 			c.reportProgress("%s: %s: round %d of %d", all[i].params, all[i].name, n, c.Rounds)
 		} else {
-			c.reportProgress("%s: %s: a round again, because other programs disturbed it", all[i].params, all[i].name)
+			c.reportProgress("%s: %s: another round, because the others were disturbed or differed", all[i].params, all[i].name)
 		}
 		c.meter = all[i].meter
 		r.samples[i], err = all[i].side.round(ctx)

@@ -36,22 +36,25 @@ type scale struct {
 	transactions  int     // growth
 	rate          float64 // P5
 	coreBytes     int64   // of a round on some number of cores
-	allCores      bool    // measure each power of two of the cores, and bulk data too
+	bulkBytes     int64   // of a round of large batches
+	// briefTails halves the rounds of the p99.9 latencies. Preemption decides them, so a few seconds never make them steady.
+	briefTails bool
+	allCores   bool // measure each power of two of the cores, and bulk data too
 }
 
 var scales = map[Profile]scale{
 	Quick: {rounds: 3, few: 3, length: time.Second, warmup: 200 * time.Millisecond, burst: 64 << 20,
 		sustained: 256 << 20, segment: 16 << 20, sustainedSize: []int{1 << 10, 16 << 10},
 		recovered: []int64{32 << 20}, idle: 100, writers: 1024, producers: 10_000, transactions: 10_000, rate: 5000,
-		coreBytes: 512 << 20},
+		coreBytes: 512 << 20, bulkBytes: 2 << 30, briefTails: true},
 	Standard: {rounds: 7, few: 5, length: 2 * time.Second, warmup: 300 * time.Millisecond, burst: 64 << 20,
 		sustained: 256 << 20, segment: 16 << 20, sustainedSize: []int{100, 1 << 10, 16 << 10, 64 << 10},
 		recovered: []int64{1 << 30}, idle: 2000, writers: 1024, producers: 1_000_000,
-		transactions: 100_000, rate: 10_000, coreBytes: 1 << 30, allCores: true},
+		transactions: 100_000, rate: 10_000, coreBytes: 1 << 30, bulkBytes: 6 << 30, allCores: true},
 	NVMe: {rounds: 9, few: 5, length: 5 * time.Second, warmup: time.Second, burst: 512 << 20,
 		sustained: 4 << 30, segment: 256 << 20, sustainedSize: []int{100, 1 << 10, 16 << 10, 64 << 10},
 		recovered: []int64{1 << 30, 10 << 30}, idle: idleAll, writers: 1024, producers: 1_000_000,
-		transactions: 100_000, rate: 50_000, coreBytes: 16 << 30, allCores: true},
+		transactions: 100_000, rate: 50_000, coreBytes: 16 << 30, bulkBytes: 32 << 30, allCores: true},
 }
 
 // SuiteConfig configures a suite.
@@ -76,6 +79,7 @@ type trial struct {
 	// needs, if set, replaces the estimate of the workload.
 	needs        func(c *Config) Estimate
 	needsJournal bool
+	repeated     *goal // the main figure that is repeated until it is steady; nil: none
 }
 
 // Promise is a group of measurements of a suite, which share a goal.
@@ -92,6 +96,7 @@ func Promises() []Promise {
 		{"P2", "sustained", "appends with os durability, sustained over many segments"},
 		{"P3", "flush", "appends with fsync durability, one writer"},
 		{"P4", "shared-flush", "appends with fsync durability, many writers"},
+		{bulkGroup, "bulk", "appends with fsync durability, large batches"},
 		{coresGroup, "cores", "appends with fsync durability, by the number of cores"},
 		{"P5", "beside-flush", "appends with os durability, with a flush every 20 ms"},
 		{"P6", "read", "sequential reads from the page cache"},
@@ -144,7 +149,8 @@ func (s SuiteConfig) trials() ([]trial, error) {
 		name string
 		make func(*scale) []trial
 	}{
-		{"P1", burstTrials}, {"P2", sustainedTrials}, {"P3", flushTrials}, {"P4", sharedTrials}, {coresGroup, coreTrials},
+		{"P1", burstTrials}, {"P2", sustainedTrials}, {"P3", flushTrials}, {"P4", sharedTrials},
+		{bulkGroup, bulkTrials}, {coresGroup, coreTrials},
 		{"P5", besideTrials}, {"P6", readTrials}, {"P9", transactionTrials}, {pipelineGroup, pipelineTrials},
 		{"P11", recoveryTrials}, {"P12", steadyTrials},
 		{"P15", idleTrials}, {"P16", writtenTrials}, {"growth", growthTrials},
@@ -164,6 +170,9 @@ func (s SuiteConfig) trials() ([]trial, error) {
 		c.Limits = !s.Bare
 		if s.Bare { // These rows would only repeat others.
 			trials[i].goals = slices.DeleteFunc(trials[i].goals, func(g goal) bool { return strings.HasSuffix(g.reference, keptSuffix) })
+		}
+		if s.Base.Rounds == 0 {
+			trials[i].repeated = trials[i].mainGoal()
 		}
 		c.Crash, c.AfterPowerLoss, c.FS, c.Progress = s.Base.Crash, s.Base.AfterPowerLoss, s.Base.FS, s.Base.Progress
 		c.Direct, c.ParallelJournal = s.Base.Direct, s.Base.ParallelJournal
@@ -192,8 +201,12 @@ func (s SuiteConfig) Estimate() (Estimate, error) {
 	trials, err := s.trials()
 	var e Estimate
 	for i := range trials {
-		one := trials[i].estimate()
-		e.Disk, e.Time = max(e.Disk, one.Disk), e.Time+one.Time
+		usual, longest := trials[i].estimate(), trials[i].estimateRepeated()
+		if len(s.Only) > 0 { // A few groups cannot take the time for repeated rounds from the others.
+			usual = longest
+		}
+		e.Disk = max(e.Disk, longest.Disk)
+		e.Time += usual.Time
 	}
 	return e, err
 }
@@ -247,25 +260,36 @@ func Suite(ctx context.Context, w *Workspace, s SuiteConfig) (*Report, error) {
 		if group := trials[i].group; s.Begin != nil && (i == 0 || group != trials[i-1].group) {
 			s.Begin(group, 1+slices.Index(groups, group), len(groups))
 		}
-		least := min(roundsToRepeat, trials[i].config.Rounds)
-		if s.Base.Rounds > 0 { // the caller wants that many
-			least = trials[i].config.Rounds
-		}
-		trials[i].config.pace = pace{least: least, until: time.Now().Add(shareOfTime(trials[i:], time.Until(end)))}
+		trials[i].config.pace = s.paceOf(trials[i:], time.Until(end))
 		err = r.trial(ctx, w, &trials[i])
 	}
 	r.Interrupted = ctx.Err() != nil
 	return r, err
 }
 
-// shareOfTime returns how much of the time that is left the first of the trials gets. On a slow
-// or busy machine each has fewer rounds, down to roundsToRepeat, to stay close to the announced time.
-func shareOfTime(trials []trial, left time.Duration) time.Duration {
+// paceOf returns the pace of the first of the remaining trials. On a slow or busy machine each has fewer rounds, down to
+// roundsToRepeat, to stay close to the announced time. A main figure that varies gets a larger share of that time.
+func (s *SuiteConfig) paceOf(trials []trial, left time.Duration) pace {
+	least := min(roundsToRepeat, trials[0].config.Rounds)
+	if s.Base.Rounds > 0 { // the caller wants that many
+		least = trials[0].config.Rounds
+	}
+	now := time.Now()
+	return pace{
+		least:       least,
+		until:       now.Add(shareOfTime(trials, left, (*trial).estimate)),
+		repeated:    trials[0].repeated,
+		repeatUntil: now.Add(shareOfTime(trials, left, (*trial).estimateRepeated)),
+	}
+}
+
+// shareOfTime returns how much of the time that is left the first of the trials gets.
+func shareOfTime(trials []trial, left time.Duration, estimate func(*trial) Estimate) time.Duration {
 	all := time.Duration(0)
 	for i := range trials {
-		all += trials[i].estimate().Time
+		all += estimate(&trials[i]).Time
 	}
-	return time.Duration(float64(left) * float64(trials[0].estimate().Time) / float64(max(all, 1)))
+	return time.Duration(float64(left) * float64(estimate(&trials[0]).Time) / float64(max(all, 1)))
 }
 
 func (r *Report) trial(ctx context.Context, w *Workspace, t *trial) error {

@@ -21,8 +21,8 @@ func TestSuite(t *testing.T) {
 	defer func() { scales[Quick] = before }()
 	scales[Quick] = scale{rounds: 1, few: 1, length: time.Millisecond, warmup: time.Millisecond, burst: 64 << 10,
 		sustained: 256 << 10, segment: 1 << 20, sustainedSize: []int{1 << 10}, recovered: []int64{256 << 10},
-		idle: 5, writers: 8, producers: 50, transactions: 30, rate: 1000, coreBytes: 64 << 10}
-	r, err := Suite(t.Context(), workspace(t), SuiteConfig{})
+		idle: 5, writers: 8, producers: 50, transactions: 30, rate: 1000, coreBytes: 64 << 10, bulkBytes: 64 << 10}
+	r, err := Suite(t.Context(), workspace(t), SuiteConfig{Base: Config{Rounds: 1}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -30,7 +30,7 @@ func TestSuite(t *testing.T) {
 	if r.Profile != string(Quick) {
 		t.Errorf("profile %q", r.Profile)
 	}
-	onlyReported := []string{"P2/1KiB/p99.9", "P3/64KiB", "P4/8x4", "P4/8x4/serial", "P9/1x100", "P9/64/serial"}
+	onlyReported := []string{"P2/1KiB/p99.9", "P3/64KiB", "P4/8x4", "P4/8x4/serial", "P9/1x100", "P9/64/serial", "bulk/256KiB"}
 	seen := map[string]bool{}
 	for _, row := range r.Rows {
 		promise, _, _ := strings.Cut(row.ID, "/")

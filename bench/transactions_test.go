@@ -115,7 +115,7 @@ func TestTransacting_Keyed(t *testing.T) {
 		return nil
 	})
 	if err != nil || len(records) != 41 || records[""] != 4 {
-		t.Errorf("%v, %v; want 4 records without a key, and 40 keys", records, err)
+		t.Errorf("%#v, %v; want 4 records without a key, and 40 keys", records, err)
 	}
 }
 

@@ -16,7 +16,7 @@ func writeMarkdown(out io.Writer, r *bench.Report) error {
 	writeHeadlines(out, r, "- ")
 	m := &r.Machine
 	fmt.Fprintf(out, "%s, %d cores, %s, a flush took %.0f µs; other programs used %.0f %% of the processors.\n\n",
-		m.CPU, m.Cores, m.FileSystem, m.FlushP50, 100*r.Others())
+		m.Processor(), m.Cores, m.FileSystem, m.FlushP50, 100*r.Others())
 	fmt.Fprint(out, "| | | oncelog | best other | ratio | best that keeps as much | ratio | bare `pwrite` |\n|---|---|--:|--:|--:|--:|--:|--:|\n")
 	for i := range tables {
 		f := &tables[i]

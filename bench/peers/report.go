@@ -232,7 +232,7 @@ func writeHeadlines(out io.Writer, r *bench.Report, prefix string) {
 func writeTables(out io.Writer, r *bench.Report) error {
 	writeHeadlines(out, r, "")
 	m := &r.Machine
-	fmt.Fprintf(out, "%s, %d cores, %s on %s, a flush takes %.0f µs\n", m.CPU, m.Cores, m.FileSystem, m.Device, m.FlushP50)
+	fmt.Fprintf(out, "%s, %d cores, %s on %s, a flush takes %.0f µs\n", m.Processor(), m.Cores, m.FileSystem, m.Device, m.FlushP50)
 	for i := range tables {
 		if lines := tables[i].lines(r); len(lines) > 1 {
 			fmt.Fprintln(out)

@@ -106,11 +106,16 @@ bytes in a new file. The report shows both shares.
 
   quick     the default; takes about five minutes, with rounds of one second
   standard  takes about ten minutes, with more rounds and more data
-  nvme      takes an hour, and needs a fast disk with 40 GiB of free space
+  nvme      takes an hour, and needs a fast disk with 62 GiB of free space
 
 A row is marked noisy if its rounds differ by more than 25%, if it has fewer
 than three rounds, or if other programs use more than a fifth of the processors.
-Disturbed rounds are repeated while time remains.
+The report then shows the range of its rounds. While time remains, disturbed
+rounds are repeated, and a main figure gets up to 12 rounds to become steady,
+unless you set --rounds. The 25% do not apply to the lowest and the highest of
+6 rounds, to the two at each end of 9, and so on.
+
+The group bulk compares durable throughput with the drive's own rate.
 
 The group cores raises GOMAXPROCS step by step, and shows how much of the drive,
 the flusher and the processors is in use. It names the busiest of them as the

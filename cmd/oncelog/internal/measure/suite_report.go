@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/bench"
+	"github.com/oncelog/oncelog/internal/measure/mainfigure"
 )
 
 // suiteRow lays out a line of a suite in at most 100 columns.
@@ -23,13 +24,13 @@ const buildingNote = "The time in which the batches are built is not counted, fo
 
 const shareNote = `SHARE is how close oncelog comes to the REFERENCE, a minimal program that runs in
 alternating rounds. Higher is better, also for times. Above 100%, oncelog was the faster one.
-Outside of bursts, every program that writes begins each round with warm memory.`
+Outside of the groups burst and cores, rounds that write begin with warm memory.`
 
 const flusherNote = "The flusher is the one goroutine that writes the journal, and can use at most one core."
 
-const noiseNote = `Do not rely on the rows marked noisy. Their rounds differed by more than 25%, there were fewer than
-three rounds, or other programs kept the processors busy. To measure a group again with longer
-rounds, run this on an idle machine: oncelog bench suite standard --only `
+const noiseNote = `For a row marked noisy, rely only on the range of its rounds. They differed by more than 25%, were
+fewer than three, or ran while other programs kept the processors busy. To measure a group again
+with longer rounds, run this on an idle machine: oncelog bench suite standard --only `
 
 // suiteText returns the rows of a suite in groups, with notes on how to read them.
 func suiteText(r *bench.Report, goals bool) string {
@@ -67,31 +68,55 @@ func suiteText(r *bench.Report, goals bool) string {
 	return b.String()
 }
 
-// mainFigures has the sentences that end a suite's report, and the ids of their rows.
-var mainFigures = []struct{ id, sentence string }{
-	{"P2/1KiB", "One writer appends %s in records of 1 KiB with os durability"},
-	{"P4/64x1", "64 writers append records of 1 KiB at %s with fsync durability"},
-	{"P9/1x1", "A transaction of one record takes %s with fsync durability"},
-	{runPipelineRows + "os", "A pipeline handles records of 100 B at %s with os durability"},
-	{runPipelineRows + "fsync", "A pipeline handles records of 100 B at %s with fsync durability"},
-	{"P6/1KiB", "One reader reads %s in records of 1 KiB from the page cache"},
-}
-
-// showMainFigures prints those of mainFigures that were measured.
+// showMainFigures prints the main figures that were measured.
 func showMainFigures(w io.Writer, rows []bench.Row) {
 	heading := "\nOn this machine:\n"
-	for _, f := range mainFigures {
-		i := slices.IndexFunc(rows, func(row bench.Row) bool { return row.ID == f.id && row.Measured != nil })
+	for _, f := range mainfigure.All {
+		i := slices.IndexFunc(rows, func(row bench.Row) bool { return row.ID == f.ID && row.Measured != nil })
 		if i < 0 {
 			continue
 		}
-		sentence := fmt.Sprintf(f.sentence, rows[i].Metric.Text(*rows[i].Measured))
-		if rows[i].Noisy {
-			sentence += " (noisy)"
-		}
-		fmt.Fprintf(w, "%s  %s.\n", heading, sentence)
+		row := &rows[i]
+		fmt.Fprint(w, heading)
 		heading = ""
+		showSentence(w, f.Sentence, row, *row.Measured, row.MeasuredRange)
+		if f.Reference != "" && row.Reference != nil {
+			showSentence(w, f.Reference, row, *row.Reference, row.ReferenceRange)
+		}
 	}
+}
+
+// showSentence prints one side of a main figure, with the range of its rounds if the row is noisy.
+func showSentence(w io.Writer, format string, row *bench.Row, median float64, rounds *bench.Spread) {
+	sentence := fmt.Sprintf(format, row.Metric.Text(median))
+	switch {
+	case !row.Noisy:
+		fmt.Fprintf(w, "  %s.\n", sentence)
+	case isRange(rounds):
+		fmt.Fprintf(w, "  %s\n    (noisy: %s).\n", sentence, roundsText(row.Metric, rounds))
+	default:
+		fmt.Fprintf(w, "  %s (noisy).\n", sentence)
+	}
+}
+
+// showRanges prints the ranges of the rounds below a row.
+func showRanges(w io.Writer, row *bench.Row) {
+	var ranges []string
+	if isRange(row.MeasuredRange) {
+		ranges = append(ranges, "oncelog "+roundsText(row.Metric, row.MeasuredRange))
+	}
+	if isRange(row.ReferenceRange) {
+		ranges = append(ranges, "reference "+roundsText(row.Metric, row.ReferenceRange))
+	}
+	if len(ranges) > 0 {
+		fmt.Fprintf(w, "      rounds: %s\n", strings.Join(ranges, ", "))
+	}
+}
+
+func isRange(rounds *bench.Spread) bool { return rounds != nil && rounds.Min < rounds.Max }
+
+func roundsText(m bench.Metric, rounds *bench.Spread) string {
+	return m.Text(rounds.Min) + " to " + m.Text(rounds.Max)
 }
 
 // showGroup prints measured rows, and then how their reference was measured.
@@ -118,6 +143,9 @@ func showGroup(w io.Writer, p bench.Promise, rows []bench.Row, goals bool) {
 		suiteLine(w, "  "+what, row.Metric.Text(*row.Measured), reference, share, note)
 		if row.Share == nil && row.Reference != nil {
 			suiteLine(w, "    compared with "+row.Baseline, row.Metric.Text(*row.Reference), "", "", "")
+		}
+		if row.Noisy {
+			showRanges(w, row)
 		}
 		if b := row.Bottleneck; b != nil {
 			fmt.Fprintf(w, "    in use: %s\n    %s\n", b.Shares(), b)

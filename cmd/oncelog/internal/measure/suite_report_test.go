@@ -54,3 +54,18 @@ func TestSuiteText_BothReferences(t *testing.T) {
 		t.Errorf("got\n%s\nwant %s", got, want)
 	}
 }
+
+func TestSuiteText_DriveAndRanges(t *testing.T) {
+	r := &bench.Report{Rows: []bench.Row{{ID: "bulk/256KiB", Metric: bench.MetricMBps, Measured: new(900.0), Reference: new(1000.0), Share: new(0.9),
+		Noisy: true, MeasuredRange: &bench.Spread{Min: 500, Max: 950}, ReferenceRange: &bench.Spread{Min: 990, Max: 1100}}}}
+	got := suiteText(r, false)
+	for _, want := range []string{
+		"90% noisy rounds: oncelog 500 MB/s to 950 MB/s, reference 990 MB/s to 1,100 MB/s",
+		"On this machine: Large batches are appended at 900 MB/s with fsync durability (noisy: 500 MB/s to 950 MB/s). " +
+			"The drive itself writes and flushes 1,000 MB/s (noisy: 990 MB/s to 1,100 MB/s).",
+	} {
+		if !strings.Contains(strings.Join(strings.Fields(got), " "), want) {
+			t.Errorf("got\n%s\nwant %s", got, want)
+		}
+	}
+}

@@ -189,7 +189,7 @@ func (p *publisher) save(b *reference.Benchmark, m *measurement) error {
 	}
 	r.Revise(saved)
 	saved.Version = p.version
-	saved.Hardware = fmt.Sprintf("%s, %d cores and %s", m.machine.CPU, m.machine.Cores, m.machine.FileSystem)
+	saved.Hardware = fmt.Sprintf("%s, %d cores and %s", m.machine.Processor(), m.machine.Cores, m.machine.FileSystem)
 	saved.FlushMillis = round(m.machine.FlushP50 / 1e3)
 	for i := range r.Tables {
 		if t := &r.Tables[i]; t.Benchmark == b.Name {
