@@ -17,7 +17,7 @@ trap '[[ -z $clients ]] || kill "$clients" 2>/dev/null; rm -rf "$work"' EXIT
 "$go" build -trimpath -o "$work/oncelog" ./cmd/oncelog
 "$go" build -C bench/peers -o "$work/brokers" ./brokers
 
-"$work/oncelog" bench suite --length 200ms --bytes 16MiB --dir "$dir" --limits=false --only burst,flush,shared-flush,read,transaction --profile "$work/suite" >/dev/null
+"$work/oncelog" bench suite --rounds 3 --length 200ms --bytes 16MiB --dir "$dir" --limits=false --only burst,flush,shared-flush,read,transaction --profile "$work/suite" >/dev/null
 
 KAFKA_ONCELOG_ADMIN_ADDRESS=$admin "$work/brokers" -program "$work/oncelog" -dir "$dir" -without fsync,kafka,kfake \
 	-only transactions,throughput,lean -rounds 1 -time 1s >/dev/null 2>"$work/log" &
