@@ -106,7 +106,7 @@ func (s *Store) publish(ctx context.Context, group string, commits []Commit, hea
 			return nothing, err
 		}
 	}
-	p, l, err := s.followGroup(ctx, group)
+	p, l, err := s.followForCommit(ctx, group)
 	if err != nil {
 		return nothing, err
 	}
@@ -119,7 +119,7 @@ func (s *Store) publish(ctx context.Context, group string, commits []Commit, hea
 	if shares { // Kafka could not load a group of both kinds
 		return nothing, fmt.Errorf("%w: %q is a share group, which has no committed offsets; choose another name", ErrInvalidGroup, group)
 	}
-	if least, most := batchBytesLeast(group, commits), l.Config().BatchBytesMax; least > most { // before it takes the memory
+	if least, most := batchBytesLeast(group, commits), hook.LiveConfig(l).BatchBytesMax; least > most { // before it takes the memory
 		return nothing, fmt.Errorf("%w: the offsets take %d bytes or more, and a batch of %s may have %d; commit fewer at once",
 			batch.ErrTooLarge, least, topic.ConsumerOffsets, most)
 	}
@@ -142,6 +142,37 @@ func (s *Store) publish(ctx context.Context, group string, commits []Commit, hea
 		return done, err
 	}
 	return done, l.Await(ctx, done.End, o.Durability)
+}
+
+// unreadMax is the number of records that commits leave unread. One read of them costs far less than a read for each.
+const unreadMax = 64
+
+// followForCommit is followGroup for a commit, which needs only the version of the records and the kind of its group.
+// Other commits and markers change neither, so it leaves a few of them to a later call.
+func (s *Store) followForCommit(ctx context.Context, group string) (*partition, *log.Log, error) {
+	tp, err := s.logs.PartitionOf(group)
+	if err != nil {
+		return nil, nil, err
+	}
+	p := s.at(int(tp.Index))
+	if l, err := s.logs.Partition(tp); err == nil && ctx.Err() == nil {
+		p.mu.Lock()
+		if p.servesCommit(l, group) {
+			return p, l, nil
+		}
+		p.mu.Unlock()
+	}
+	return s.followGroup(ctx, group)
+}
+
+// servesCommit reports whether the table is recent enough for a commit to l. Called with mu held.
+func (p *partition) servesCommit(l *log.Log, group string) bool {
+	f := l.Frontiers()
+	if !p.isFrom(l, &f) || p.hasFailed || f.HighWatermark-p.next >= unreadMax {
+		return false
+	}
+	g := p.table.groups[group]
+	return g != nil && !g.records.hasShareState() && p.recordsEnd(group).Load() <= p.next
 }
 
 // checkExist returns the first error of Logs.CheckOffset. The caller holds the turn.
