@@ -413,39 +413,53 @@ func (p *participants) raise(ctx context.Context, coming Durability) error {
 	return nil
 }
 
-// Barrier implements txn.Participants. It makes the partitions of set durable before appends to
-// those of next, where that is necessary.
+// Barrier implements txn.Participants. The coordinator calls it only if it lacks a log for OrderLogs.
+func (p *participants) Barrier(ctx context.Context, set, next []TopicPartition) error {
+	return p.OrderLogs(ctx, p.logsOf(set), nil, p.logsOf(next))
+}
+
+// logsOf returns the log of each partition, or nil for one that is missing or not available.
+func (p *participants) logsOf(partitions []TopicPartition) []*log.Log {
+	logs := make([]*log.Log, len(partitions))
+	for i, tp := range partitions {
+		if l, err := p.catalog.Partition(tp); err == nil {
+			logs[i] = l
+		}
+	}
+	return logs
+}
+
+// OrderLogs makes the logs of set and the log state durable before appends to those of next, where that is
+// necessary. A log is nil if its partition is missing or not available, and then has nothing to wait for.
 //
 // Within the commit journal the order is guaranteed, if the logs of next use it too: a log at
 // DurabilityOS survives the end of the process with records that the journal may not have yet.
 // If all logs are at DurabilityOS, nothing is guaranteed after a power loss, and after the end
 // of the process the order of the writes remains. So logs at DurabilityOS are flushed only if
 // others are at DurabilityFsync.
-func (p *participants) Barrier(ctx context.Context, set, next []TopicPartition) error {
+func (p *participants) OrderLogs(ctx context.Context, set []*log.Log, state *log.Log, next []*log.Log) error {
+	if !isFlushed(state) && !slices.ContainsFunc(set, isFlushed) {
+		return nil
+	}
 	ordered := true
-	for _, tp := range next {
-		l, err := p.catalog.Partition(tp)
+	for _, l := range next {
 		// A partition that is not available, or whose level is being changed, may be at
 		// DurabilityOS at the next append. Frozen is called first: if a change begins later,
 		// everything published until now is in the journal.
-		ordered = ordered && err == nil && !hook.Log(l).Frozen() && journaled(l)
-	}
-	strongest, safe := DurabilityOS, ordered
-	for _, tp := range set {
-		if l, err := p.catalog.Partition(tp); err == nil {
-			strongest = max(strongest, l.Config().Durability)
-			safe = safe && journaled(l)
-		}
-	}
-	if strongest == DurabilityOS || safe {
-		return nil
+		ordered = ordered && l != nil && !hook.Frozen(l) && journaled(l)
 	}
 	var unordered []*log.Log
-	for _, tp := range set {
-		// A partition that is missing or not available has nothing to wait for.
-		if l, err := p.catalog.Partition(tp); err == nil && !(ordered && journaled(l)) {
+	needsSync := func(l *log.Log) bool { return l != nil && !(ordered && journaled(l)) }
+	for _, l := range set {
+		if needsSync(l) {
 			unordered = append(unordered, l)
 		}
+	}
+	if needsSync(state) {
+		unordered = append(unordered, state)
+	}
+	if len(unordered) == 0 {
+		return nil
 	}
 	return p.catalog.SyncLogs(ctx, unordered)
 }
@@ -457,7 +471,10 @@ func (p *participants) SyncLogs(ctx context.Context, logs []*log.Log) error {
 
 // journaled reports whether everything published in a log is durable only in the order of the
 // commit journal.
-func journaled(l *log.Log) bool { return l.Config().Durability == DurabilityFsync && l.Ordered() }
+func journaled(l *log.Log) bool { return isFlushed(l) && l.Ordered() }
+
+// isFlushed reports whether a log is at DurabilityFsync. l may be nil.
+func isFlushed(l *log.Log) bool { return l != nil && hook.LiveConfig(l).Durability == DurabilityFsync }
 
 // ReserveIDs implements txn.Participants.
 func (p *participants) ReserveIDs(ctx context.Context, n int) (int64, error) {

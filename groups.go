@@ -123,14 +123,19 @@ type TransactionalCommit struct {
 // It returns ErrNoTransactionalID, ErrFenced, and the errors of Commit, Transactions().Enlist and
 // Transactions().Verify.
 func (g *Groups) CommitTransactional(ctx context.Context, c TransactionalCommit) error {
+	return g.commitPositions(ctx, c, nil)
+}
+
+// commitPositions is CommitTransactional. p is the Producer of the transaction, or nil if it has none.
+func (g *Groups) commitPositions(ctx context.Context, c TransactionalCommit, p *Producer) error {
 	if err := offsets.CheckPositions(c.Offsets); err != nil {
 		return err
 	}
-	_, err := g.commitTransactional(ctx, c)
+	_, err := g.commitTransactional(ctx, c, p)
 	return err
 }
 
-func (g *Groups) commitTransactional(ctx context.Context, c TransactionalCommit) (done offsets.Published, err error) {
+func (g *Groups) commitTransactional(ctx context.Context, c TransactionalCommit, p *Producer) (done offsets.Published, err error) {
 	if err := offsets.CheckNamed(c.Group); err != nil {
 		return done, err
 	}
@@ -150,7 +155,7 @@ func (g *Groups) commitTransactional(ctx context.Context, c TransactionalCommit)
 			return done, err
 		}
 	}
-	guard, err := g.store.enlist(ctx, l, tp, c.Producer, batch.None, &AppendOptions{TransactionalID: c.TransactionalID, Verify: c.Verify})
+	guard, err := g.store.enlist(ctx, l, tp, c.Producer, batch.None, &AppendOptions{TransactionalID: c.TransactionalID, Verify: c.Verify, producer: p})
 	if err != nil {
 		return done, err
 	}
@@ -389,7 +394,7 @@ func (g *Groups) PublishTransactional(ctx context.Context, c TransactionalCommit
 	c.NoWait = true
 	return g.publish(c.Offsets, func(offsets []OffsetCommit) (published, error) {
 		c.Offsets = offsets
-		return g.commitTransactional(ctx, c)
+		return g.commitTransactional(ctx, c, nil)
 	})
 }
 

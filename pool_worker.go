@@ -377,7 +377,7 @@ func (j *poolJob) moveTo(ctx context.Context, t *Txn) error {
 	if err := p.usable(j.tx); err != nil {
 		return fmt.Errorf("%w: the job's attempt has ended: %w", ErrLockExpired, err)
 	}
-	if p.touched.Load() || slices.ContainsFunc(p.all(), func(a *accumulator) bool { return !a.idle() }) {
+	if p.touched.Load() || slices.ContainsFunc(p.used, func(a *accumulator) bool { return !a.idle() }) {
 		return fmt.Errorf("%w: the handler has sent records in the pool's transaction, so no other one can accept its job; "+
 			"send them in the transaction that accepts the job", ErrInvalidOptions)
 	}

@@ -260,9 +260,9 @@ func (t *Txn) stageAccepted(ctx context.Context, listed bool) error {
 			}
 			a.held = append(a.held, d.held)
 		}
-		p.touched.Store(true)
+		p.touch()
 		state, l := first.share.StateLog()
-		guard, err := p.store.enlist(ctx, l, state, p.identity, batch.None, &AppendOptions{TransactionalID: p.o.TransactionalID, listed: listed})
+		guard, err := p.store.enlist(ctx, l, state, p.identity, batch.None, &AppendOptions{TransactionalID: p.o.TransactionalID, listed: listed, producer: p})
 		if ClassOf(err) == ClassRetriable {
 			return first.queue.explain(err)
 		}

@@ -51,29 +51,55 @@ func (c *Coordinator) OffsetsPartition(group string) storage.TopicPartition {
 	return storage.TopicPartition{Topic: topic.ConsumerOffsets, Index: int32(PartitionOf(group, c.p.OffsetsPartitions()))}
 }
 
-func (c *Coordinator) add(ctx context.Context, id string, p batch.Producer, list []storage.TopicPartition, tv2 bool) error {
-	if err := c.usable(ctx, id); err != nil {
+// Enlist is Coordinator.Enlist for partitions whose logs the caller has.
+func (h *handle) Enlist(ctx context.Context, p batch.Producer, partitions []storage.TopicPartition, logs []*log.Log) error {
+	return h.add(ctx, p, &partitionList{partitions, logs}, true)
+}
+
+// add adds partitions that must still be looked up.
+func (c *Coordinator) add(ctx context.Context, id string, p batch.Producer, partitions []storage.TopicPartition, tv2 bool) error {
+	list := newPartitionList()
+	defer list.release()
+	list.names = append(list.names, partitions...)
+	for range partitions {
+		list.logs = append(list.logs, nil)
+	}
+	h := c.resolve(id)
+	return h.add(ctx, p, list, tv2)
+}
+
+// add adds partitions to the transaction. It replaces the logs in the list that are nil or stale.
+func (h *handle) add(ctx context.Context, p batch.Producer, list *partitionList, tv2 bool) error {
+	c := h.c
+	if err := h.usable(ctx); err != nil {
 		return err
 	}
-	if err := c.present(list); err != nil {
+	if err := c.findAll(list); err != nil {
 		return err
 	}
-	memory := partitionLists.Get().(*partitionList)
+	memory := newPartitionList()
 	var d decision
 	var err error
 	for another := true; another; {
 		another = false
-		d, _, err = c.change(ctx, id, func(s subject) (decision, error) {
+		_, err = h.change(ctx, &d, func(s subject) error {
 			another = s.pending == Ongoing
-			return decideAdd(s, p, list, tv2, c.now(), memory)
+			if err := d.decideAdd(s, p, list.names, tv2, c.now(), memory); err != nil || !d.log {
+				return err
+			}
+			if earlier := h.entry.memory; earlier != nil {
+				memory.keepLogs(earlier)
+			}
+			memory.keepLogs(list)
+			return nil
 		})
 		if another { // a producer that sends to several partitions concurrently causes this itself
-			err = c.settleOnce(ctx, id, Ongoing)
+			err = c.settleOnce(ctx, h.id, Ongoing)
 			another = err == nil
 		}
 	}
 	if err != nil || !d.log {
-		partitionLists.Put(memory)
+		memory.release()
 	}
 	if err != nil {
 		return err
@@ -82,7 +108,7 @@ func (c *Coordinator) add(ctx context.Context, id string, p batch.Producer, list
 	// coordinator would never end that transaction, nor notice a loss where data is only
 	// in the page cache and the record was not durable. A concurrent call may just have
 	// added the partition, so the barrier is needed even if there was nothing to log.
-	if err := c.barrier(ctx, c.statePartitionOf(id), nil, list); err != nil {
+	if err := c.barrier(ctx, h.n, noPartitions, list); err != nil {
 		return fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
 	return nil
@@ -95,10 +121,11 @@ func (c *Coordinator) add(ctx context.Context, id string, p batch.Producer, list
 //
 // It returns ErrInvalidRequest, ErrUnavailable and ErrClosed.
 func (c *Coordinator) AwaitAdded(ctx context.Context, id string) error {
-	if err := cmp.Or(c.writable(), c.current(ctx, id)); err != nil {
+	h := c.resolve(id)
+	if err := cmp.Or(c.writable(), h.current(ctx)); err != nil {
 		return err
 	}
-	l := c.states[c.statePartitionOf(id)].log.Load()
+	l := c.states[h.n].log.Load()
 	if l == nil { // nothing was ever added
 		return nil
 	}
@@ -108,14 +135,19 @@ func (c *Coordinator) AwaitAdded(ctx context.Context, id string) error {
 	return nil
 }
 
-// present returns an error unless all partitions of a call exist and are available.
-func (c *Coordinator) present(list []storage.TopicPartition) error {
+// findAll gives all partitions of a call their present logs. It returns an error unless all exist and are available.
+func (c *Coordinator) findAll(list *partitionList) error {
+	if c.servesAll(list) {
+		return nil
+	}
 	var absent []storage.TopicPartition
-	for _, tp := range list {
-		switch _, err := c.p.Partition(tp); {
+	for i, tp := range list.names {
+		switch l, err := c.logAt(list, i); {
+		case err == nil:
+			list.logs[i] = l
 		case errors.Is(err, ErrPartitionGone), errors.Is(err, ErrPartitionElsewhere):
 			absent = append(absent, tp)
-		case err != nil:
+		default:
 			return fmt.Errorf("%w: %s: %w", ErrUnavailable, tp, err)
 		}
 	}
@@ -132,11 +164,16 @@ func (c *Coordinator) present(list []storage.TopicPartition) error {
 // The other errors are ErrInvalidIDMapping, ErrProducerFenced, ErrConcurrent, ErrUnavailable and
 // ErrClosed.
 func (c *Coordinator) Verify(ctx context.Context, id string, p batch.Producer, partitions []storage.TopicPartition) error {
-	if err := c.usable(ctx, id); err != nil {
+	h := c.resolve(id)
+	return h.Verify(ctx, p, partitions)
+}
+
+// Verify is Coordinator.Verify.
+func (h *handle) Verify(ctx context.Context, p batch.Producer, partitions []storage.TopicPartition) error {
+	if err := h.usable(ctx); err != nil {
 		return err
 	}
-	s := c.shard(id)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return decideVerify(s.entries[id].subject(), id, p, partitions)
+	h.shard.mu.Lock()
+	defer h.shard.mu.Unlock()
+	return decideVerify(h.entryLocked().subject(), h.id, p, partitions)
 }

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"sync"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
@@ -15,45 +15,52 @@ import (
 
 // completion is the work of completing one decided transaction. It is pooled.
 type completion struct {
-	entry *entry
-	id    string
-	n     int // partition of the transaction log that has id
-	t     Transaction
-	log   *log.Log          // log that has the decision
-	left  []topic.Partition // partitions that have no marker yet
-	ends  []position        // log positions of the published records
+	handle // has the entry that was claimed
+	t      Transaction
+	log    *log.Log // log that has the decision
+	// These two share their memory with the entry, so they must not be modified.
+	all  partitionList
+	left partitionList // partitions that have no marker yet
+	ends []position    // log positions of the published records
+	now  int64         // the time of the markers and the completion
 	// again is set if an earlier attempt, in this process or the last one, may have
 	// written some of the markers.
 	again   bool
-	durable bool // see entry.durable
+	durable bool        // see entry.durable
+	marker  batch.Batch // the batch that most partitions get
 }
 
 var completions = sync.Pool{New: func() any { return new(completion) }}
 
 func (k *completion) release() {
 	clear(k.ends)
-	clear(k.left)
-	*k = completion{left: k.left[:0], ends: k.ends[:0]}
+	ends, marker := k.ends[:0], k.marker
+	*k = completion{}
+	k.ends, k.marker = ends, marker
 	completions.Put(k)
 }
 
-// claim acquires the exclusive right to complete the decided transaction of id. It
+// claim acquires the exclusive right to complete the decided transaction of the id. It
 // returns nil if there is none or another goroutine holds the right. complete releases it.
-func (c *Coordinator) claim(id string, again bool) *completion {
-	n := c.statePartitionOf(id)
-	s, p := c.shard(id), &c.states[n]
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	e := s.entries[id]
+func (h *handle) claim(again bool) *completion {
+	h.shard.mu.Lock()
+	defer h.shard.mu.Unlock()
+	e := h.entryLocked()
 	if e == nil || !e.t.State.decided() || e.completing {
 		return nil
 	}
 	e.completing = true
 	k := completions.Get().(*completion)
-	k.entry, k.id, k.t, k.log, k.again = e, id, e.t, p.log.Load(), again
-	k.n = n
+	k.handle = *h
+	k.t = e.t
+	k.log = h.c.states[h.n].log.Load()
+	k.again = again
 	k.durable = e.durable
-	k.left = append(k.left[:0], e.left...)
+	k.all = e.partitions()
+	k.left.names = e.left
+	if len(e.left) == len(k.all.names) {
+		k.left.logs = k.all.logs
+	}
 	return k
 }
 
@@ -68,17 +75,17 @@ func (c *Coordinator) complete(ctx context.Context, k *completion, wait bool) (d
 	}
 	if c.orderDecision(ctx, k) == nil {
 		busy = c.markAll(k, wait)
-		done = len(k.left) == 0 && c.logCompletion(ctx, k)
+		done = len(k.left.names) == 0 && c.logCompletion(ctx, k)
 	}
 	if done { // logCompletion released the claim
 		return true, busy
 	}
 	c.haltIfFinal()
-	s, p := c.shard(k.id), &c.states[k.n]
+	s, p := k.shard, &c.states[k.n]
 	s.mu.Lock()
 	k.entry.completing = false
 	if p.log.Load() == k.log { // otherwise the entry may have another decision
-		k.entry.left = append([]topic.Partition(nil), k.left...)
+		k.entry.left = k.left.names
 	}
 	s.mu.Unlock()
 	return false, busy
@@ -99,27 +106,36 @@ func (c *Coordinator) haltIfFinal() {
 // markAll writes a marker to each partition that has none. Partitions that failed remain
 // in k.left.
 func (c *Coordinator) markAll(k *completion, wait bool) (busy bool) {
-	m := batch.Marker{Producer: k.t.Producer, Commit: k.t.State == PrepareCommit, CoordinatorEpoch: epochOf(k.log), Timestamp: c.now()}
-	left := k.left[:0]
-	for _, tp := range k.left {
-		at, err := c.mark(k, tp, m, wait)
-		switch {
-		case errors.Is(err, log.ErrBusy):
-			busy, left = true, append(left, tp)
-		case err != nil:
-			left = append(left, tp)
+	k.now = k.t.UpdatedMs // The first attempt follows the decision at once.
+	if k.again {
+		k.now = c.now()
+	}
+	m := batch.Marker{Producer: k.t.Producer, Commit: k.t.State == PrepareCommit, CoordinatorEpoch: epochOf(k.log), Timestamp: k.now}
+	k.marker = batch.AppendMarker(k.marker[:0], m)
+	var left []topic.Partition
+	for i := range k.left.names {
+		at, err := c.mark(k, i, &m, wait)
+		if err == nil {
+			if at.log != nil {
+				k.ends = append(k.ends, at)
+			}
+			continue
+		}
+		tp := k.left.names[i]
+		left = append(left, tp)
+		if errors.Is(err, log.ErrBusy) {
+			busy = true
+		} else {
 			c.reportFailed(k, tp, err)
-		case at.log != nil:
-			k.ends = append(k.ends, at)
 		}
 	}
-	k.left = left
+	k.left = partitionList{names: left}
 	return busy
 }
 
 // reportFailed reports a marker that could not be written, once per decision.
 func (c *Coordinator) reportFailed(k *completion, tp topic.Partition, err error) {
-	s := c.shard(k.id)
+	s := k.shard
 	s.mu.Lock()
 	reported := k.entry.reported
 	k.entry.reported = true
@@ -129,16 +145,30 @@ func (c *Coordinator) reportFailed(k *completion, tp topic.Partition, err error)
 	}
 }
 
-// mark ends the transaction of a producer in one partition. The returned position has no
+// mark ends the transaction of a producer in partition i of k.left. The returned position has no
 // log if there is nothing to wait for.
-func (c *Coordinator) mark(k *completion, tp topic.Partition, m batch.Marker, wait bool) (position, error) {
-	l, err := c.p.Partition(tp)
-	if errors.Is(err, ErrPartitionGone) {
-		return position{}, nil
-	}
+//
+// Nearly always, the partition has the transaction's own records ongoing. The log checks that under the lock of the
+// append, so all such partitions get the same batch, and none is asked first.
+func (c *Coordinator) mark(k *completion, i int, m *batch.Marker, wait bool) (position, error) {
+	l, err := c.logAt(&k.left, i)
 	if err != nil {
+		if errors.Is(err, ErrPartitionGone) {
+			err = nil
+		}
 		return position{}, err
 	}
+	if !k.again && k.t.firsts == nil && l.Failed() == nil { // A failed log may need no marker.
+		end, err := hook.EndOwnTransaction(c.background, l, k.marker, m, k.t.raised(), !wait)
+		if err != producerstate.ErrNotOwnTxn {
+			return position{l, end}, err
+		}
+	}
+	return c.markAsFound(k, k.left.names[i], l, *m, wait)
+}
+
+// markAsFound is mark for a partition in any state. It adapts the marker to that state, or leaves it out.
+func (c *Coordinator) markAsFound(k *completion, tp topic.Partition, l *log.Log, m batch.Marker, wait bool) (position, error) {
 	tv2 := k.t.raised()
 	if info, known := l.Producer(m.Producer.ID); known {
 		m.CoordinatorEpoch = max(m.CoordinatorEpoch, info.CoordinatorEpoch)
@@ -167,22 +197,22 @@ func (c *Coordinator) mark(k *completion, tp topic.Partition, m batch.Marker, wa
 // logCompletion writes the completion of a transaction to the transaction log, and
 // releases the claim if that succeeds.
 func (c *Coordinator) logCompletion(ctx context.Context, k *completion) bool {
-	if c.orderPartitions(ctx, k.n, k.t.Partitions, k.durable) != nil {
+	if c.orderPartitions(ctx, k.n, &k.all, k.durable) != nil {
 		return false
 	}
-	target := decideComplete(&k.t, c.now())
-	at, err := c.write(ctx, k.id, k.n, k.log, &target, k.durable)
+	target := decideComplete(&k.t, k.now)
+	at, err := k.write(ctx, k.log, &target, noPartitions, k.durable)
 	if err != nil {
 		return false
 	}
 	k.ends = append(k.ends, at)
-	s, p := c.shard(k.id), &c.states[k.n]
+	s, p := k.shard, &c.states[k.n]
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if p.log.Load() != k.log { // the log was read again meanwhile, and its state is newer
 		return false
 	}
-	k.entry.apply(target, at.end-1)
+	k.entry.advance(&target, at.end-1)
 	k.entry.hold(nil)
 	k.entry.completing = false // under the same lock, because the next decision can follow at once
 	k.entry.settle()
@@ -192,7 +222,7 @@ func (c *Coordinator) logCompletion(ctx context.Context, k *completion) bool {
 // epochOf returns the coordinator epoch of a partition of the transaction log, which is
 // its leader epoch.
 func epochOf(l *log.Log) int32 {
-	return max(l.EpochFor(math.MaxInt64), 0)
+	return max(hook.NextEpoch(l), 0)
 }
 
 // showDecided makes decided transactions visible in read-only partitions that lack their

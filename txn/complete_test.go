@@ -36,7 +36,8 @@ func TestDecidedWhileCompleting(t *testing.T) {
 	if _, _, err := b.c.change(ctx, "x", func(s subject) (decision, error) { return decideEnd(s, p, true, true, at0) }); err != nil {
 		t.Fatal(err)
 	}
-	k := b.c.claim("x", false)
+	h := b.c.resolve("x")
+	k := h.claim(false)
 	b.c.markAll(k, true)
 	if !b.c.logCompletion(ctx, k) {
 		t.Fatal("it is not complete")

@@ -11,6 +11,9 @@ import (
 // The decide functions return the record to log for a request, or the error that refuses
 // it. They are pure functions of the state of an id and the request, without a clock,
 // lock or log. Only entry.apply changes state.
+//
+// Those that every transaction needs are methods that fill in a zero decision, and leave it zero after an error.
+// Returning a decision through several calls would cost more than making it.
 
 // decision is the result of a request.
 type decision struct {
@@ -30,6 +33,8 @@ type decision struct {
 	// memory is the pooled list that has target's partitions, if it differs from that of
 	// the last state; otherwise nil.
 	memory *partitionList
+	// found has the partitions of the last state with their logs. handle.change sets it, and it is valid during that call.
+	found partitionList
 }
 
 // none is the producer of a request without a producer.
@@ -87,37 +92,40 @@ func decideInit(s subject, expected batch.Producer, timeoutMs int32, now int64) 
 // decideAdd decides on adding partitions to a transaction. tv2 is set for a producer
 // whose epoch rises with every transaction. memory receives the new list of all
 // partitions.
-func decideAdd(s subject, p batch.Producer, list []topic.Partition, tv2 bool, now int64, memory *partitionList) (decision, error) {
+func (d *decision) decideAdd(s subject, p batch.Producer, list []topic.Partition, tv2 bool, now int64, memory *partitionList) error {
 	switch {
 	case s.Transaction == nil:
-		return decision{}, unknown()
+		return unknown()
 	case s.pending != pendingNone:
-		return decision{}, ErrConcurrent
+		return ErrConcurrent
 	}
 	if err := s.identify(p); err != nil {
-		return decision{}, err
+		return err
 	}
 	if s.State.decided() {
-		return decision{}, ErrConcurrent
+		return ErrConcurrent
 	}
 	if s.inDoubt() {
-		return decision{}, s.refuse("nothing can be added to it")
+		return s.refuse("nothing can be added to it")
 	}
 	if s.State == Ongoing && s.hasAll(list) {
-		return decision{target: *s.Transaction}, nil
+		d.target = *s.Transaction
+		return nil
 	}
-	d := decision{log: true, target: *s.Transaction, memory: memory}
+	d.log = true
+	d.target = *s.Transaction
+	d.memory = memory
 	t := &d.target
 	t.PrevID, t.UpdatedMs = s.client().ID, now
 	if s.State != Ongoing {
 		t.State, t.Partitions, t.StartMs, t.due = Ongoing, nil, now, 0
 	}
-	memory.list = t.union(memory.list, list)
-	t.Partitions = memory.list
+	memory.names = t.union(memory.names, list)
+	t.Partitions = memory.names
 	if t.ClientVersion = 0; tv2 {
 		t.ClientVersion = 2
 	}
-	return d, nil
+	return nil
 }
 
 // decideVerify returns an error unless the partitions are part of the transaction.
@@ -138,69 +146,74 @@ func decideVerify(s subject, id string, p batch.Producer, list []topic.Partition
 }
 
 // decideEnd decides on a commit or abort by a client.
-func decideEnd(s subject, p batch.Producer, commit, tv2 bool, now int64) (decision, error) {
+func (d *decision) decideEnd(s subject, p batch.Producer, commit, tv2 bool, now int64) error {
 	switch {
 	case s.Transaction == nil:
-		return decision{}, unknown()
+		return unknown()
 	case tv2:
-		return decideEndTV2(s, p, commit, now)
+		return d.decideEndTV2(s, p, commit, now)
 	}
 	if err := s.identify(p); err != nil {
-		return decision{}, err
+		return err
 	}
 	if s.pending != pendingNone {
-		return decision{}, ErrConcurrent
+		return ErrConcurrent
 	}
 	switch s.State {
 	case Ongoing:
-		return decideOutcome(s, commit, false, now), nil
+		d.decideOutcome(s, commit, false, now)
+		return nil
 	case PrepareCommit, PrepareAbort:
 		if commit == (s.State == PrepareCommit) {
-			return decision{}, ErrConcurrent
+			return ErrConcurrent
 		}
 	case CompleteCommit, CompleteAbort:
 		if commit == (s.State == CompleteCommit) {
-			return decision{target: *s.Transaction}, nil // once more
+			d.target = *s.Transaction // once more
+			return nil
 		}
 	}
-	return decision{}, s.cannotEnd(commit)
+	return s.cannotEnd(commit)
 }
 
 // decideEndTV2 is decideEnd for a producer whose epoch rises with every transaction. The
 // epoch distinguishes a late or repeated request from one for another transaction.
-func decideEndTV2(s subject, p batch.Producer, commit bool, now int64) (decision, error) {
+func (d *decision) decideEndTV2(s subject, p batch.Producer, commit bool, now int64) error {
 	if s.pending != pendingNone && s.pending != PrepareEpochFence {
-		return decision{}, ErrConcurrent
+		return ErrConcurrent
 	}
 	client := s.client()
 	rotated := p.ID == s.PrevID && p.Epoch == epochsUsed && client.Epoch == 0 && p.ID != client.ID
 	if p.ID != client.ID && !rotated {
-		return decision{}, s.mismatch(p)
+		return s.mismatch(p)
 	}
 	current := p == client
 	retry := rotated || p.Epoch != lastEpoch && p.ID == client.ID && client.Epoch == p.Epoch+1
 	if accepted := current || retry; !accepted || retry && (s.State == Empty || s.State == Ongoing) || current && s.State.decided() {
-		return decision{}, fenced(p, client)
+		return fenced(p, client)
 	}
 	if s.pending != pendingNone {
-		return decision{}, ErrConcurrent
+		return ErrConcurrent
 	}
 	switch {
 	case s.State == Ongoing, current && !commit: // an abort is valid even without an ongoing transaction
-		return decideOutcome(s, commit, true, now), nil
+		d.decideOutcome(s, commit, true, now)
+		return nil
 	case current:
-		return decision{}, s.cannotEnd(commit)
+		return s.cannotEnd(commit)
 	case commit != (s.State == PrepareCommit || s.State == CompleteCommit):
-		return decision{}, s.cannotEnd(commit)
+		return s.cannotEnd(commit)
 	case s.State.decided():
-		return decision{}, ErrConcurrent
+		return ErrConcurrent
 	}
-	return decision{target: *s.Transaction}, nil // once more
+	d.target = *s.Transaction // once more
+	return nil
 }
 
-// decideOutcome returns the decision to commit or abort.
-func decideOutcome(s subject, commit, tv2 bool, now int64) decision {
-	d := decision{log: true, target: *s.Transaction}
+// decideOutcome decides to commit or abort.
+func (d *decision) decideOutcome(s subject, commit, tv2 bool, now int64) {
+	d.log = true
+	d.target = *s.Transaction
 	t, client := &d.target, s.client()
 	t.PrevID, t.UpdatedMs = client.ID, now
 	if t.State = PrepareAbort; commit {
@@ -213,7 +226,7 @@ func decideOutcome(s subject, commit, tv2 bool, now int64) decision {
 		d.endPrepared(commit)
 	}
 	if t.ClientVersion = 0; !tv2 {
-		return d
+		return
 	}
 	t.ClientVersion, t.LastEpoch = 2, client.Epoch
 	d.fresh = client.Epoch >= epochsUsed
@@ -223,22 +236,22 @@ func decideOutcome(s subject, commit, tv2 bool, now int64) decision {
 		}
 	}
 	t.Producer.Epoch = min(t.Producer.Epoch, epochsUsed) + 1
-	return d
 }
 
 // decideFence aborts an ongoing transaction after its timeout, or because a newer
 // producer was initialised. Its markers have an epoch that no producer has, which fences
 // its producer in every partition.
-func decideFence(s subject, tv2 bool, now int64) decision {
+func decideFence(s subject, tv2 bool, now int64) (d decision) {
 	if s.Producer.Epoch == lastEpoch { // written by Kafka: there is no higher epoch
-		d := decideOutcome(s, false, false, now)
+		d.decideOutcome(s, false, false, now)
 		d.target.LastEpoch = -1
 		return d
 	}
 	if tv2 {
-		return decideOutcome(s, false, true, now)
+		d.decideOutcome(s, false, true, now)
+		return d
 	}
-	d := decideOutcome(s, false, false, now)
+	d.decideOutcome(s, false, false, now)
 	d.target.LastEpoch = -1
 	d.target.Producer.Epoch++
 	if d.target.NextEpoch >= 0 {
@@ -302,8 +315,8 @@ func (s subject) succeeds(p batch.Producer) bool {
 }
 
 // decideComplete returns the state of a transaction after all its markers are written.
-func decideComplete(t *Transaction, now int64) Transaction {
-	done := *t
+func decideComplete(t *Transaction, now int64) (done Transaction) {
+	done = *t
 	done.State, done.Partitions, done.firsts, done.UpdatedMs = t.State.complete(), nil, nil, now
 	done.Producer, done.NextID, done.NextEpoch = t.next(), batch.None, batch.None
 	if t.NextEpoch < 0 { // otherwise the decision already has the client's producer id

@@ -368,6 +368,7 @@ func TestDecideRaise(t *testing.T) {
 func TestBreaks(t *testing.T) {
 	twice := func(t *Transaction) { t.Partitions = []topic.Partition{{Topic: "s"}, {Topic: "t", Index: 1}} }
 	listless := func(t *Transaction) { t.Partitions = nil }
+	rotates := func(t *Transaction) { t.NextID = 9 }
 	for _, c := range []struct {
 		from, to *Transaction
 		broken   bool
@@ -385,8 +386,8 @@ func TestBreaks(t *testing.T) {
 		{at(PrepareCommit), at(CompleteAbort), true},
 		{at(PrepareCommit), at(CompleteCommit, twice), true},
 		{at(PrepareCommit), at(CompleteCommit, func(t *Transaction) { t.StartMs = -1 }), true},
-		{at(PrepareCommit, epoch(32767, 32766)), at(CompleteCommit, func(t *Transaction) { t.Producer = producer(9, 0) }), false},
-		{at(PrepareCommit, epoch(32767, 32766)), at(CompleteCommit, func(t *Transaction) { t.Producer = producer(9, 1) }), true},
+		{at(PrepareCommit, epoch(32767, 32766), rotates), at(CompleteCommit, func(t *Transaction) { t.Producer = producer(9, 0) }), false},
+		{at(PrepareCommit, epoch(32767, 32766), rotates), at(CompleteCommit, func(t *Transaction) { t.Producer = producer(9, 1) }), true},
 		{at(CompleteAbort), at(Empty), false},
 		{at(CompleteAbort), at(Empty, func(t *Transaction) { t.StartMs = 1 }), true},
 		{at(Empty, epoch(-1, -1)), at(Empty, epoch(0, -1)), false},
@@ -396,4 +397,14 @@ func TestBreaks(t *testing.T) {
 			t.Errorf("from %+v to %+v: %q", c.from, c.to, got)
 		}
 	}
+}
+
+func decideAdd(s subject, p batch.Producer, list []topic.Partition, tv2 bool, now int64, memory *partitionList) (d decision, err error) {
+	err = d.decideAdd(s, p, list, tv2, now, memory)
+	return d, err
+}
+
+func decideEnd(s subject, p batch.Producer, commit, tv2 bool, now int64) (d decision, err error) {
+	err = d.decideEnd(s, p, commit, tv2, now)
+	return d, err
 }

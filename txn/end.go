@@ -46,30 +46,36 @@ type EndOptions struct {
 // ErrInvalidIDMapping, ErrProducerFenced, ErrInvalidState, ErrPrepared, ErrConcurrent,
 // ErrInvalidRequest, ErrUnavailable and ErrClosed.
 func (c *Coordinator) End(ctx context.Context, id string, p batch.Producer, o EndOptions) (batch.Producer, error) {
-	return c.end(ctx, id, p, o, nil)
+	h := c.resolve(id)
+	return h.End(ctx, p, o)
+}
+
+// End is Coordinator.End.
+func (h *handle) End(ctx context.Context, p batch.Producer, o EndOptions) (batch.Producer, error) {
+	return h.end(ctx, p, o, nil)
 }
 
 // EndEarly is End without its last wait, which it returns as a function unless there is nothing to wait for. The
 // outcome is neither safe nor visible before that function has returned nil. All barriers stay, so the next
 // transaction can begin at once, and cannot survive a crash without this one.
-func (in inside) EndEarly(ctx context.Context, id string, p batch.Producer, o EndOptions) (batch.Producer, func(context.Context) error, error) {
+func (h *handle) EndEarly(ctx context.Context, p batch.Producer, o EndOptions) (batch.Producer, func(context.Context) error, error) {
 	var rest []position
-	next, err := in.c.end(ctx, id, p, o, &rest)
+	next, err := h.end(ctx, p, o, &rest)
 	if len(rest) == 0 {
 		return next, nil, err
 	}
 	return next, func(ctx context.Context) error {
-		if err := in.c.wait(ctx, rest, o.Durability); err != nil {
+		if err := h.c.wait(ctx, rest, o.Durability); err != nil {
 			return unsure(err)
 		}
 		// This wait may begin late. After the term, the records of the next leader may have taken the offsets.
-		return unsure(context.Cause(termOf(in.c.p)))
+		return unsure(context.Cause(termOf(h.c.p)))
 	}, err
 }
 
 // end is End. If rest is not nil, it gets the positions of the last wait instead.
-func (c *Coordinator) end(ctx context.Context, id string, p batch.Producer, o EndOptions, rest *[]position) (batch.Producer, error) {
-	if err := c.usable(ctx, id); err != nil {
+func (h *handle) end(ctx context.Context, p batch.Producer, o EndOptions, rest *[]position) (batch.Producer, error) {
+	if err := h.usable(ctx); err != nil {
 		return none, err
 	}
 	if err := hook.CheckDurability(o.Durability); err != nil {
@@ -78,18 +84,19 @@ func (c *Coordinator) end(ctx context.Context, id string, p batch.Producer, o En
 	if o.Prepared {
 		o.Durability = log.DurabilityFsync
 	}
-	d, at, err := c.change(ctx, id, func(s subject) (d decision, err error) {
-		d, err = decideEnd(s, p, o.Commit, o.TV2 || o.Prepared, c.now())
+	var d decision
+	at, err := h.change(ctx, &d, func(s subject) error {
+		err := d.decideEnd(s, p, o.Commit, o.TV2 || o.Prepared, h.c.now())
 		if err == nil && s.inDoubt() && !o.Prepared {
-			return decision{}, s.refuse("only a producer with TwoPhase can end it")
+			return s.refuse("only a producer with TwoPhase can end it")
 		}
 		d.durable = d.durable || o.Durability == log.DurabilityFsync
-		return d, err
+		return err
 	})
 	if err != nil {
 		return none, undecided(err)
 	}
-	return c.conclude(ctx, id, &d, at, o, rest)
+	return h.conclude(ctx, &d, at, o, rest)
 }
 
 // undecided adds ErrOutcomeUnknown to the error of a change if its record may be in the log.
@@ -101,9 +108,10 @@ func undecided(err error) error {
 }
 
 // conclude does the rest of End after the decision, and returns the next identity of the producer.
-func (c *Coordinator) conclude(ctx context.Context, id string, d *decision, at position, o EndOptions, rest *[]position) (batch.Producer, error) {
+func (h *handle) conclude(ctx context.Context, d *decision, at position, o EndOptions, rest *[]position) (batch.Producer, error) {
+	c := h.c
 	if !d.log { // a repeated call: wait, because the first one may have returned before all was durable
-		return d.target.client(), c.waitState(ctx, id, o.Durability)
+		return d.target.client(), c.waitState(ctx, h.id, o.Durability)
 	}
 	if d.target.State == PrepareCommit {
 		c.counters.committed.Add(1)
@@ -111,7 +119,7 @@ func (c *Coordinator) conclude(ctx context.Context, id string, d *decision, at p
 		c.counters.aborted.Add(1)
 	}
 	next := d.target.next()
-	if err := c.finish(ctx, id, at, o, rest); err != nil {
+	if err := h.finish(ctx, at, o, rest); err != nil {
 		return none, err
 	}
 	return next, nil
@@ -133,8 +141,9 @@ func unsure(err error) error {
 }
 
 // finish completes a decided transaction, and waits as the options require.
-func (c *Coordinator) finish(ctx context.Context, id string, at position, o EndOptions, rest *[]position) error {
-	k := c.claim(id, false)
+func (h *handle) finish(ctx context.Context, at position, o EndOptions, rest *[]position) error {
+	c, id := h.c, h.id
+	k := h.claim(false)
 	if k == nil { // the log was read again meanwhile, and another goroutine completes the transaction
 		return c.settled(ctx, id, o)
 	}
@@ -174,7 +183,8 @@ func (c *Coordinator) settled(ctx context.Context, id string, o EndOptions) erro
 // completeUnattended completes a decided transaction without waiting until its markers
 // are visible. It returns their positions.
 func (c *Coordinator) completeUnattended(ctx context.Context, id string, again bool) []position {
-	k := c.claim(id, again)
+	h := c.resolve(id)
+	k := h.claim(again)
 	if k == nil {
 		return nil
 	}

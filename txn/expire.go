@@ -56,7 +56,7 @@ func (c *Coordinator) restamp(ctx context.Context, n int, ids []string, since cl
 			w.Value = AppendValue(w.Value[:0], new(renewed(e)))
 			return w.Value, true
 		},
-		apply: func(e *entry, at int64) { e.apply(renewed(e), at) },
+		apply: func(e *entry, at int64) { e.apply(new(renewed(e)), at) },
 	})
 	return dealt
 }

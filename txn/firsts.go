@@ -63,11 +63,11 @@ func (t *Transaction) needsFirsts() bool {
 	return t.State == PrepareCommit && (t.ClientVersion != 2 || t.V0)
 }
 
-// appendFirsts appends the value of the header for t.
-func (c *Coordinator) appendFirsts(dst []byte, t *Transaction) []byte {
-	for _, tp := range t.Partitions {
+// appendFirsts appends the value of the header for t, which has these partitions.
+func (c *Coordinator) appendFirsts(dst []byte, t *Transaction, partitions *partitionList) []byte {
+	for i := range partitions.names {
 		first := int64(firstUnknown)
-		if l, err := c.p.Partition(tp); err == nil {
+		if l, err := c.logAt(partitions, i); err == nil {
 			first = batch.None
 			if info, known := l.Producer(t.Producer.ID); known {
 				first = info.TxnFirst

@@ -20,17 +20,23 @@ const idBytesMax = 1<<15 - 1
 
 // usable returns nil if the state of an id is available and may be changed.
 func (c *Coordinator) usable(ctx context.Context, id string) error {
+	h := c.resolve(id)
+	return h.usable(ctx)
+}
+
+func (h *handle) usable(ctx context.Context) error {
+	c, id := h.c, h.id
 	if err := c.writable(); err != nil {
 		return err
 	}
-	if err := c.current(ctx, id); err != nil {
+	if err := h.current(ctx); err != nil {
 		return err
 	}
 	if c.o.Unplaced != nil {
 		return unavailable(id, c.o.Unplaced)
 	}
-	if n := c.statePartitionOf(id); c.states[n].log.Load() == nil {
-		return c.begin(ctx, n)
+	if c.states[h.n].log.Load() == nil {
+		return c.begin(ctx, h.n)
 	}
 	if c.someStale.Load() {
 		if _, err := c.renew(ctx, id); err != nil {
@@ -50,7 +56,8 @@ func (c *Coordinator) begin(ctx context.Context, n int) error {
 
 // current returns nil if the state of an id is available. Then an unknown id does not
 // exist.
-func (c *Coordinator) current(ctx context.Context, id string) error {
+func (h *handle) current(ctx context.Context) error {
+	c, id := h.c, h.id
 	switch {
 	case c.closed.Load():
 		return ErrClosed
@@ -71,7 +78,7 @@ func (c *Coordinator) current(ctx context.Context, id string) error {
 		}
 		return nil
 	}
-	if err := c.read(ctx, c.statePartitionOf(id)); err != nil {
+	if err := c.read(ctx, h.n); err != nil {
 		return unavailable(id, err)
 	}
 	return nil
@@ -89,12 +96,15 @@ func unavailable(id string, err error) error {
 // read returns nil if the state of a partition of the transaction log is complete. It
 // reads the partition again if it was reopened. If nothing changed, read costs only a few
 // atomic loads.
-func (c *Coordinator) read(ctx context.Context, n int) error {
+func (c *Coordinator) read(ctx context.Context, n int) (err error) {
 	p := &c.states[n]
-	existed := p.log.Load() != nil // first, because another goroutine may create the partition meanwhile
-	l, err := c.p.Partition(p.Partition)
+	l := p.log.Load()
+	existed := l != nil // first, because another goroutine may create the partition meanwhile
+	if !c.serves(l) {
+		l, err = c.p.Partition(p.Partition)
+	}
 	switch {
-	case errors.Is(err, ErrPartitionGone) && !existed:
+	case !existed && errors.Is(err, ErrPartitionGone):
 		return nil // no transaction was ever begun
 	case err != nil:
 		return err

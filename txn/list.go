@@ -60,7 +60,8 @@ func (e *entry) describe() Description {
 // are ErrInvalidRequest, ErrUnavailable and ErrClosed, and ErrOutcomeUnknown if the transaction log fails
 // during the wait.
 func (c *Coordinator) Describe(ctx context.Context, id string) (Description, error) {
-	if err := c.current(ctx, id); err != nil {
+	h := c.resolve(id)
+	if err := h.current(ctx); err != nil {
 		return Description{}, err
 	}
 	d, err := c.described(id)

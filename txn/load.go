@@ -156,7 +156,7 @@ func (c *Coordinator) install(found *table) {
 		}
 		e.memory = nil // another goroutine may still use the list
 		r.due = c.dueOf(&r.Transaction)
-		e.apply(r.Transaction, r.at)
+		e.apply(&r.Transaction, r.at)
 		e.durable = true
 		c.schedule(e)
 		e.settle()

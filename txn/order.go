@@ -3,9 +3,7 @@ package txn
 import (
 	"context"
 	"errors"
-	"sync"
 
-	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -16,26 +14,27 @@ import (
 
 // barrier calls Participants.Barrier for partitions and partition n of the transaction
 // log, before records are published there or in the partitions next.
-func (c *Coordinator) barrier(ctx context.Context, n int, partitions, next []topic.Partition) error {
-	b := barriers.Get().(*barrierSet)
-	defer barriers.Put(b)
-	b.set = append(append(b.set[:0], partitions...), c.states[n].Partition)
-	return c.p.Barrier(ctx, b.set, next)
+func (c *Coordinator) barrier(ctx context.Context, n int, partitions, next *partitionList) error {
+	state := c.states[n].log.Load()
+	if c.serves(state) && c.servesAll(partitions) && c.servesAll(next) {
+		return c.store.OrderLogs(ctx, partitions.logs, state, next.logs)
+	}
+	set := newPartitionList()
+	defer set.release()
+	set.names = append(set.names, partitions.names...)
+	set.names = append(set.names, c.states[n].Partition)
+	return c.p.Barrier(ctx, set.names, next.names)
 }
-
-type barrierSet struct{ set []topic.Partition }
-
-var barriers = sync.Pool{New: func() any { return new(barrierSet) }}
 
 // orderPartitions keeps the next record in partition n of the transaction log from surviving a
 // crash without what the partitions have now.
-func (c *Coordinator) orderPartitions(ctx context.Context, n int, partitions []topic.Partition, durable bool) error {
+func (c *Coordinator) orderPartitions(ctx context.Context, n int, partitions *partitionList, durable bool) error {
 	if c.exceedsBarrier(n, durable) {
 		if err := c.syncPartitions(ctx, partitions); err != nil {
 			return err
 		}
 	}
-	return c.barrier(ctx, n, partitions, nil)
+	return c.barrier(ctx, n, partitions, noPartitions)
 }
 
 // orderDecision keeps the markers of a transaction from surviving a crash without its decision.
@@ -45,7 +44,7 @@ func (c *Coordinator) orderDecision(ctx context.Context, k *completion) error {
 			return err
 		}
 	}
-	return c.barrier(ctx, k.n, nil, k.left)
+	return c.barrier(ctx, k.n, noPartitions, &k.left)
 }
 
 // exceedsBarrier reports whether an end needs more than Participants.Barrier, which does not
@@ -60,11 +59,11 @@ type syncer interface {
 }
 
 // syncPartitions waits until the disk has what the partitions have now.
-func (c *Coordinator) syncPartitions(ctx context.Context, partitions []topic.Partition) (err error) {
-	logs := make([]*log.Log, 0, len(partitions))
-	for _, tp := range partitions {
+func (c *Coordinator) syncPartitions(ctx context.Context, partitions *partitionList) (err error) {
+	logs := make([]*log.Log, 0, len(partitions.names))
+	for i := range partitions.names {
 		// A partition that is missing or not available has nothing to wait for.
-		if l, err := c.p.Partition(tp); err == nil {
+		if l, err := c.logAt(partitions, i); err == nil {
 			logs = append(logs, l)
 		}
 	}

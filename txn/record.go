@@ -127,17 +127,12 @@ func appendPartitions(dst []byte, t *Transaction) []byte {
 		return appendCount(dst, -1, t.V0)
 	}
 	topics := 0
-	for i := range t.Partitions {
-		if i == 0 || t.Partitions[i].Topic != t.Partitions[i-1].Topic {
-			topics++
-		}
+	for rest := t.Partitions; len(rest) > 0; rest = rest[inFirstTopic(rest):] {
+		topics++
 	}
 	dst = appendCount(dst, topics, t.V0)
 	for rest := t.Partitions; len(rest) > 0; {
-		n := slices.IndexFunc(rest, func(p topic.Partition) bool { return p.Topic != rest[0].Topic })
-		if n < 0 {
-			n = len(rest)
-		}
+		n := inFirstTopic(rest)
 		if t.V0 {
 			dst = binary.BigEndian.AppendUint16(dst, uint16(len(rest[0].Topic)))
 		} else {
@@ -156,6 +151,15 @@ func appendPartitions(dst []byte, t *Transaction) []byte {
 	return dst
 }
 
+// inFirstTopic returns how many partitions at the start of a list have the same topic. The list is not empty.
+func inFirstTopic(list []topic.Partition) int {
+	n := 1
+	for n < len(list) && list[n].Topic == list[0].Topic {
+		n++
+	}
+	return n
+}
+
 // appendCount appends the length of an array. -1 means null.
 func appendCount(dst []byte, n int, v0 bool) []byte {
 	if v0 {
@@ -166,53 +170,55 @@ func appendCount(dst []byte, n int, v0 bool) []byte {
 
 // appendTags appends the tagged fields that differ from their defaults.
 func appendTags(dst []byte, t *Transaction) []byte {
-	type tag struct {
-		number uint64
-		size   int
-		value  int64
-	}
-	var tags [5]tag
-	n := 0
-	add := func(number uint64, size int, value, usual int64) {
-		if value != usual {
-			tags[n], n = tag{number, size, value}, n+1
-		}
-	}
-	add(tagPrevID, 8, t.PrevID, -1)
-	add(tagNextID, 8, t.NextID, -1)
-	add(tagClientVersion, 2, int64(t.ClientVersion), 0)
-	add(tagNextEpoch, 2, int64(t.NextEpoch), -1)
-	add(tagLastEpoch, 2, int64(t.LastEpoch), int64(t.usualLastEpoch()))
-	count := n + t.more.count
-	if t.twoPhase != nil {
+	start := len(dst)
+	dst = append(dst, 0) // the count
+	count := t.more.count
+	if t.PrevID != -1 {
+		dst = appendTag64(dst, tagPrevID, t.PrevID)
 		count++
 	}
-	if t.isCut {
+	if t.NextID != -1 {
+		dst = appendTag64(dst, tagNextID, t.NextID)
 		count++
 	}
-	dst = binary.AppendUvarint(dst, uint64(count))
-	for _, g := range tags[:n] {
-		if g.number == tagLastEpoch {
-			dst = append(dst, t.more.fields...)
-		}
-		dst = binary.AppendUvarint(dst, g.number)
-		dst = binary.AppendUvarint(dst, uint64(g.size))
-		if g.size == 8 {
-			dst = binary.BigEndian.AppendUint64(dst, uint64(g.value))
-		} else {
-			dst = binary.BigEndian.AppendUint16(dst, uint16(g.value))
-		}
+	if t.ClientVersion != 0 {
+		dst = appendTag16(dst, tagClientVersion, t.ClientVersion)
+		count++
 	}
-	if n == 0 || tags[n-1].number != tagLastEpoch {
+	if t.NextEpoch != -1 {
+		dst = appendTag16(dst, tagNextEpoch, t.NextEpoch)
+		count++
+	}
+	if t.more.count > 0 {
 		dst = append(dst, t.more.fields...)
+	}
+	if t.LastEpoch != t.usualLastEpoch() {
+		dst = appendTag16(dst, tagLastEpoch, t.LastEpoch)
+		count++
 	}
 	if t.twoPhase != nil {
 		dst = t.twoPhase.appendField(binary.AppendUvarint(dst, tagTwoPhase))
+		count++
 	}
 	if t.isCut {
 		dst = append(binary.AppendUvarint(dst, tagCut), 0)
+		count++
 	}
+	if count > math.MaxInt8 { // It needs more than its one byte.
+		return slices.Replace(dst, start, start+1, binary.AppendUvarint(nil, uint64(count))...)
+	}
+	dst[start] = byte(count)
 	return dst
+}
+
+func appendTag64(dst []byte, number uint64, value int64) []byte {
+	dst = binary.AppendUvarint(dst, number)
+	return binary.BigEndian.AppendUint64(append(dst, 8), uint64(value))
+}
+
+func appendTag16(dst []byte, number uint64, value int16) []byte {
+	dst = binary.AppendUvarint(dst, number)
+	return append(dst, 2, byte(value>>8), byte(value))
 }
 
 // moreTags has the encoded tagged fields of a newer Kafka.

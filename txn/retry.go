@@ -92,17 +92,18 @@ func (c *Coordinator) retryAll(ctx context.Context, loop bool) (progress bool) {
 
 // retry completes a decided transaction as far as possible without waiting.
 func (c *Coordinator) retry(ctx context.Context, id string, loop bool) (progress bool) {
-	if err := c.usable(ctx, id); err != nil {
+	h := c.resolve(id)
+	if err := h.usable(ctx); err != nil {
 		c.retries.add(id)
 		return false
 	}
-	k := c.claim(id, true)
+	k := h.claim(true)
 	if k == nil {
 		return true // it is complete, or another goroutine completes it
 	}
-	before := len(k.left)
+	before := len(k.left.names)
 	done, busy := c.complete(ctx, k, c.o.Manual)
-	progress = done || len(k.left) < before
+	progress = done || len(k.left.names) < before
 	k.release()
 	switch {
 	case done:
@@ -127,7 +128,8 @@ func (c *Coordinator) waitSlowly(id string) bool {
 	}
 	c.work.Go(func() { // ends when the partition is available, or with background
 		defer func() { <-c.slow }()
-		k := c.claim(id, true)
+		h := c.resolve(id)
+		k := h.claim(true)
 		if k == nil {
 			return
 		}

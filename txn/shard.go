@@ -3,8 +3,6 @@ package txn
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"hash/maphash"
 	"sync"
 	"sync/atomic"
@@ -12,7 +10,6 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/invariant"
 	"github.com/oncelog/oncelog/internal/partition/topic"
-	"github.com/oncelog/oncelog/log"
 )
 
 // shardCount is the number of locks. It is large enough that contention between ids is
@@ -45,7 +42,8 @@ func (s *shard) forget(e *entry) {
 		e.t.State = Dead // wakes the goroutines that wait for its completion
 		e.settle()
 	}
-	if s.entries[e.id] != nil {
+	if listed := s.entries[e.id]; listed != nil {
+		listed.isForgotten = true
 		delete(s.entries, e.id)
 		s.count(e.id, -1)
 	}
@@ -53,14 +51,16 @@ func (s *shard) forget(e *entry) {
 
 // entry is the state of one transactional id. The lock of the shard guards it.
 type entry struct {
-	id      string
-	t       Transaction // as in the log
-	at      int64       // offset of its record; for an id that is not logged yet, a lower bound of that offset
-	pending State       // target of the change in progress, or pendingNone
+	id string
+	// t is as in the log. Invariant: except when the log is read, t changes only in the ways that breaks allows, and only
+	// while a change is pending.
+	t       Transaction
+	at      int64 // offset of its record; for an id that is not logged yet, a lower bound of that offset
+	pending State // target of the change in progress, or pendingNone
 	// changing is set while a record is being written to the log. The pending state then
 	// belongs to that write, even if the log is read again meanwhile.
 	changing bool
-	// memory is the pooled list that has t.Partitions; nil: it is not pooled. A goroutine
+	// memory is the pooled list that has t.Partitions and their logs; nil: there is none. A goroutine
 	// that uses the partitions without the lock must have set the pending state or
 	// claimed the completion.
 	memory *partitionList
@@ -68,9 +68,10 @@ type entry struct {
 	left []topic.Partition
 	// completing is set while a goroutine completes the decided transaction. A second
 	// goroutine could otherwise write Complete for the next transaction.
-	completing bool
-	reported   bool // a failed marker was reported
-	taken      bool // a partition has a foreign epoch for the producer id; see noteNewerEpoch
+	completing  bool
+	isForgotten bool // the entry has left its shard, and never returns
+	reported    bool // a failed marker was reported
+	taken       bool // a partition has a foreign epoch for the producer id; see noteNewerEpoch
 	// durable is decision.durable of the decided transaction. The log does not record that, so it
 	// is set for every decision that was read.
 	durable bool
@@ -86,18 +87,20 @@ type entry struct {
 	settled chan struct{}
 }
 
-// partitionList is a pooled list.
-type partitionList struct{ list []topic.Partition }
-
-var partitionLists = sync.Pool{New: func() any { return new(partitionList) }}
-
 // hold records that t.Partitions is in m, and releases the last list.
 func (e *entry) hold(m *partitionList) {
 	if e.memory != nil && e.memory != m {
-		clear(e.memory.list)
-		partitionLists.Put(e.memory)
+		e.memory.release()
 	}
 	e.memory = m
+}
+
+// partitions returns t.Partitions with the logs that were found for them. The caller must not modify either.
+func (e *entry) partitions() partitionList {
+	if e.memory != nil {
+		return *e.memory
+	}
+	return partitionList{names: e.t.Partitions}
 }
 
 func (e *entry) subject() subject {
@@ -111,11 +114,25 @@ func (e *entry) subject() subject {
 }
 
 // apply sets the state to a record of the log, after writing it or when reading the log.
-func (e *entry) apply(t Transaction, at int64) {
-	e.t, e.at = t, at
+func (e *entry) apply(t *Transaction, at int64) {
+	e.t = *t
+	e.at = at
 	if e.left = nil; t.State.decided() {
 		e.left, e.reported = t.Partitions, false
 	}
+}
+
+// advance is apply for the record of a transition that this coordinator has just written.
+func (e *entry) advance(t *Transaction, at int64) {
+	if invariant.Enabled {
+		if broken := breaks(&e.t, t); broken != "" {
+			invariant.Check(false, "%q from %+v to %+v: %s", e.id, e.t, *t, broken)
+		}
+		if e.pending == pendingNone {
+			invariant.Check(false, "%q changes to %s while nothing is pending", e.id, t.State)
+		}
+	}
+	e.apply(t, at)
 }
 
 // settle ends the change in progress. If the transaction is decided, its completion is
@@ -159,103 +176,19 @@ func (c *Coordinator) each(do func(*entry)) {
 	}
 }
 
-// change runs a request: it decides, logs the record, and applies it. It returns the
-// decision, with its producer ids, and the position after the record. The position has no
-// log if there was nothing to log.
-func (c *Coordinator) change(ctx context.Context, id string, decide func(subject) (decision, error)) (decision, position, error) {
-	n := c.statePartitionOf(id)
-	s, p := c.shard(id), &c.states[n]
-	s.mu.Lock()
-	if p.unsure.Load() {
-		s.mu.Unlock()
-		return decision{}, position{}, fmt.Errorf("%w: the transaction log must be read again first", ErrUnavailable)
-	}
-	e, l := s.entries[id], p.log.Load()
-	d, err := decide(e.subject())
-	if err == nil && d.log {
-		err = e.checkWhole(&d)
-	}
-	if err != nil || !d.log {
-		s.mu.Unlock()
-		return d, position{}, err
-	}
-	e.pending, e.changing = d.target.State, true
-	s.mu.Unlock()
-
-	at, err := c.logDecision(ctx, id, n, l, &d)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	e.changing = false
-	if err == nil && p.log.Load() != l { // the log was read again meanwhile, and its state is newer
-		err = errors.Join(ErrUnavailable, log.ErrOutcomeUnknown)
-	}
-	if err == nil {
-		if invariant.Enabled {
-			if broken := breaks(&e.t, &d.target); broken != "" {
-				invariant.Check(false, "%q from %+v to %+v: %s", id, e.t, d.target, broken)
-			}
-		}
-		e.apply(d.target, at.end-1)
-		e.stale, e.durable = e.stale && !d.renews, d.durable
-		e.taken = e.taken && !d.fresh
-		c.schedule(e)
-		if d.memory != nil || len(d.target.Partitions) == 0 {
-			e.hold(d.memory)
-		}
-	}
-	if e.settle(); err != nil && e.t.Producer.Epoch == batch.None && s.entries[id] == e {
-		s.forget(e) // created for a producer that was never logged
-	}
-	return d, at, err
-}
-
-// logDecision assigns a new producer id if the decision needs one, orders the committed
-// data before the record, and publishes the record.
-func (c *Coordinator) logDecision(ctx context.Context, id string, n int, l *log.Log, d *decision) (position, error) {
-	var err error
-	switch {
-	case d.prepares:
-		err = c.secure(ctx, id, &d.target)
-	case d.checks != nil:
-		err = c.checkExtents(ctx, d.checks, d.thorough)
-	}
-	if err != nil {
-		return position{}, err
-	}
-	if d.fresh {
-		fresh, err := c.ids.take(ctx)
-		if err != nil {
-			return position{}, err
-		}
-		if d.target.State.decided() || d.target.inDoubt() {
-			d.target.NextID = fresh
-		} else {
-			d.target.Producer.ID = fresh
-		}
-	}
-	at, err := c.logInOrder(ctx, id, n, l, d)
-	if err == errNoFirsts {
-		d.durable = true
-		return c.logInOrder(ctx, id, n, l, d)
-	}
-	return at, err
-}
-
-// logInOrder publishes the record of a decision, after the data that it commits.
-func (c *Coordinator) logInOrder(ctx context.Context, id string, n int, l *log.Log, d *decision) (position, error) {
-	if d.target.State == PrepareCommit {
-		if err := c.orderPartitions(ctx, n, d.target.Partitions, d.durable); err != nil {
-			return position{}, fmt.Errorf("%w: order the data before its commit: %w", ErrUnavailable, err)
-		}
-	}
-	return c.write(ctx, id, n, l, &d.target, d.durable)
-}
-
 // breaks returns the reason why a transition is invalid, or "".
 func breaks(from, to *Transaction) string {
 	switch e, f := to.Producer.Epoch, from.Producer.Epoch; {
 	case from.State != to.State && !follows(from.State, to.State, true):
 		return "there is no such transition"
+	case from.State.decided() && len(to.Partitions) > 0:
+		return "partitions are left"
+	case from.State.decided() && to.client() != from.next():
+		return "the completion has another identity than the decision has promised"
+	case from.State.decided() && to.StartMs != from.StartMs:
+		return "the completion has another beginning"
+	case from.State.decided(): // The other rules were checked for the decision.
+		return ""
 	case to.Producer.ID == from.Producer.ID && e < f, to.Producer.ID != from.Producer.ID && e != 0 && f != batch.None:
 		return "the epoch goes back"
 	case to.PrevID != from.client().ID && to.State != Empty:
@@ -272,8 +205,6 @@ func breaks(from, to *Transaction) string {
 		return "the timeout is another"
 	case from.inDoubt() && to.State == Ongoing && (!to.inDoubt() || len(to.Partitions) != len(from.Partitions)):
 		return "the prepared transaction is another"
-	case from.State.decided() && len(to.Partitions) > 0:
-		return "partitions are left"
 	}
 	return ""
 }

@@ -58,7 +58,7 @@ func (c *Coordinator) endOrphan(o orphan, tp topic.Partition, epoch int16) error
 		return err
 	}
 	// If a crash took this marker, that of the next commit of the id would end the orphan.
-	return c.orderPartitions(c.background, c.statePartitionOf(o.id), []topic.Partition{tp}, false)
+	return c.orderPartitions(c.background, c.statePartitionOf(o.id), &partitionList{names: []topic.Partition{tp}}, false)
 }
 
 // ongoing is a transaction that a partition had at some time.

@@ -106,7 +106,7 @@ func (c *Coordinator) trim(ctx context.Context, n int, l *log.Log, until int64) 
 				w.Value = AppendValue(w.Value[:0], &e.t)
 				return w.Value, true
 			},
-			apply: func(e *entry, at int64) { e.apply(e.t, at) },
+			apply: func(e *entry, at int64) { e.apply(&e.t, at) },
 		})
 		if err != nil {
 			return err

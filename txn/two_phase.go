@@ -73,7 +73,7 @@ func (c *Coordinator) Prepare(ctx context.Context, id string, p batch.Producer, 
 		return "", err
 	}
 	if len(o.Consumed) > 0 {
-		if err := c.orderPartitions(ctx, c.statePartitionOf(id), o.Consumed, true); err != nil {
+		if err := c.orderPartitions(ctx, c.statePartitionOf(id), &partitionList{names: o.Consumed}, true); err != nil {
 			return "", fmt.Errorf("%w: make the consumed records durable: %w", ErrUnavailable, err)
 		}
 	}
@@ -112,7 +112,8 @@ func (c *Coordinator) Resolve(ctx context.Context, id string, p batch.Producer, 
 	if err != nil {
 		return none, undecided(err)
 	}
-	return c.conclude(ctx, id, &d, at, EndOptions{Durability: log.DurabilityFsync}, nil)
+	h := c.resolve(id)
+	return h.conclude(ctx, &d, at, EndOptions{Durability: log.DurabilityFsync}, nil)
 }
 
 // Force commits or aborts a prepared transaction, and fences its producer. It is meant for operators, when no
@@ -134,7 +135,8 @@ func (c *Coordinator) Force(ctx context.Context, id string, prepared PreparedID,
 	})
 	if err == nil {
 		o := EndOptions{Durability: log.DurabilityFsync, Async: slices.ContainsFunc(partitions, c.unavailable)}
-		_, err = c.conclude(ctx, id, &d, at, o, nil)
+		h := c.resolve(id)
+		_, err = h.conclude(ctx, &d, at, o, nil)
 	}
 	if err != nil {
 		return fmt.Errorf("transactional id %q: %w", id, undecided(err))
@@ -189,11 +191,12 @@ func (c *Coordinator) mayPrepare(partitions []storage.TopicPartition) error {
 
 // secure notes where the records of a transaction are that is being prepared, and keeps its record from
 // surviving a crash without them.
-func (c *Coordinator) secure(ctx context.Context, id string, t *Transaction) (err error) {
+func (c *Coordinator) secure(ctx context.Context, n int, d *decision) (err error) {
+	t := &d.target
 	if t.twoPhase.extents, err = c.extentsOf(t); err != nil {
 		return err
 	}
-	if err := c.orderPartitions(ctx, c.statePartitionOf(id), t.Partitions, true); err != nil {
+	if err := c.orderPartitions(ctx, n, &d.found, true); err != nil {
 		return fmt.Errorf("%w: make the records durable: %w", ErrUnavailable, err)
 	}
 	return c.mayPrepare(t.Partitions)

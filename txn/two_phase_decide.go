@@ -56,7 +56,7 @@ func decideResolve(s subject, p batch.Producer, stored PreparedID, now int64) (d
 	}
 	err := s.identify(p)
 	if err != nil && (s.State == CompleteCommit || s.State == CompleteAbort) { // the call may be repeated
-		_, err = decideEndTV2(s, p, s.State == CompleteCommit, now)
+		err = new(decision).decideEndTV2(s, p, s.State == CompleteCommit, now)
 	}
 	if err != nil {
 		return decision{}, err
@@ -68,7 +68,8 @@ func decideResolve(s subject, p batch.Producer, stored PreparedID, now int64) (d
 	if s.State != Ongoing {
 		return decision{target: *s.Transaction}, nil
 	}
-	d := decideOutcome(s, commit, true, now)
+	var d decision
+	d.decideOutcome(s, commit, true, now)
 	d.thorough = true
 	return d, nil
 }
@@ -89,7 +90,8 @@ func decideForce(s subject, prepared PreparedID, commit bool, now int64) (decisi
 	case s.pending != pendingNone:
 		return decision{}, ErrConcurrent
 	}
-	d := decideOutcome(s, commit, true, now)
+	var d decision
+	d.decideOutcome(s, commit, true, now)
 	d.fresh, d.target.NextEpoch, d.target.LastEpoch, d.checks = true, 0, batch.None, nil
 	d.target.twoPhase.of(commit).forced = true
 	return d, nil

@@ -12,21 +12,23 @@ import (
 	"github.com/oncelog/oncelog/log"
 )
 
-// write publishes a record in the log from which the state of an id was read, which is partition n of the
-// transaction log. After an error with an unknown outcome, the log is read again before the next decision.
-func (c *Coordinator) write(ctx context.Context, id string, n int, l *log.Log, t *Transaction, durable bool) (position, error) {
+// write publishes a record in the log from which the state of the id was read. found has the partitions of a
+// commit. After an error with an unknown outcome, the log is read again before the next decision.
+func (h *handle) write(ctx context.Context, l *log.Log, t *Transaction, found *partitionList, durable bool) (position, error) {
+	c, n := h.c, h.n
 	t.V0, t.more = t.V0 && c.writesV0(), moreTags{}
 	t.isCut = t.isCut && t.State == Ongoing
 	w := statetopic.NewWriter()
 	defer w.Release()
-	b, err := c.buildRecord(w, id, t, l.Config().BatchMost(), durable)
+	most := hook.LiveConfig(l).BatchMost()
+	b, err := c.buildRecord(w, h.id, t, found, most, durable)
 	if err != nil {
 		return position{}, err
 	}
 	if t.inDoubt() && t.NextEpoch >= 0 { // a takeover, which must be as possible as a decision
 		return c.publish(ctx, n, l, b, reserves[Empty])
 	}
-	if most := l.Config().BatchMost(); t.State == Ongoing && len(b)+decisionBytes > most {
+	if t.State == Ongoing && len(b)+decisionBytes > most {
 		return position{}, fmt.Errorf("%w: %d take a record of %d bytes, the transaction log takes %d", ErrTooManyPartitions, len(t.Partitions), len(b), most)
 	}
 	return c.publish(ctx, n, l, b, reserves[t.State])
@@ -52,7 +54,7 @@ func (c *Coordinator) publish(ctx context.Context, n int, l *log.Log, b batch.Ba
 		return position{}, fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
 	var a log.Appended
-	err := hook.Log(l).AppendTo(ctx, &a, b, &log.AppendOptions{NoWait: true, Origin: log.OriginCoordinator, Reserve: reserve}, owner.BuiltIf(true))
+	err := hook.AppendTo(ctx, l, &a, b, &log.AppendOptions{NoWait: true, Origin: log.OriginCoordinator, Reserve: reserve}, owner.BuiltIf(true))
 	switch {
 	case err == nil:
 		return position{l, a.LastOffset + 1}, nil
@@ -65,11 +67,11 @@ func (c *Coordinator) publish(ctx context.Context, n int, l *log.Log, b batch.Ba
 
 // buildRecord returns a batch with the record of an id. A commit with so many partitions that
 // its header would exceed most bytes has none if it is durable, and fails with errNoFirsts otherwise.
-func (c *Coordinator) buildRecord(w *statetopic.Writer, id string, t *Transaction, most int, durable bool) (batch.Batch, error) {
+func (c *Coordinator) buildRecord(w *statetopic.Writer, id string, t *Transaction, found *partitionList, most int, durable bool) (batch.Batch, error) {
 	w.Reset(batch.Plain)
 	w.Key, w.Value = AppendKey(w.Key[:0], id), AppendValue(w.Value[:0], t)
 	if size := len(w.Value); t.needsFirsts() {
-		w.Value = c.appendFirsts(w.Value, t)
+		w.Value = c.appendFirsts(w.Value, t, found)
 		w.Add(t.UpdatedMs, w.Key, w.Value[:size], batch.RecordHeader{Key: firstsHeader, Value: w.Value[size:]})
 		if b, err := w.Finish(); err != nil || len(b) <= most {
 			return b, err

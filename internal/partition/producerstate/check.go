@@ -38,6 +38,7 @@ type Request struct {
 	Refused *Refusals // of this partition; nil: none
 	Now     int64     // ms, for Refused
 	TV2     bool      // the marker ends a transaction of version 2
+	OnlyOwn bool      // the marker must end the records that were written for it; see M6
 }
 
 // Kind is the decision on a valid batch.
@@ -75,7 +76,7 @@ type Verdict struct {
 // Check decides on a batch with the rules of the package comment. It changes nothing.
 // Errors: *EpochError (ErrInvalidProducerEpoch), *SequenceError (ErrOutOfOrderSequence,
 // ErrDuplicateSequence), ErrInvalidTxnState, ErrCoordinatorFenced, ErrTooManyProducers,
-// ErrForgotten. It allocates only to refuse.
+// ErrForgotten, ErrNotOwnTxn. It allocates only to refuse.
 func (t *Table) Check(r *Request) (Verdict, error) {
 	h := r.Header
 	switch {
@@ -84,6 +85,8 @@ func (t *Table) Check(r *Request) (Verdict, error) {
 	case !h.IsControl():
 	case r.Marker == nil: // M1
 		return Verdict{}, nil
+	case r.OnlyOwn && !t.endsOwn(r.Marker, r.TV2): // M6
+		return Verdict{}, ErrNotOwnTxn
 	default:
 		return t.checkMarker(r.Marker, r.TV2)
 	}
@@ -168,6 +171,17 @@ func nextSequence(last int32) int32 {
 		return 0
 	}
 	return batch.AddSequence(last, 1)
+}
+
+// endsOwn reports whether the marker's producer has a transaction ongoing with the epoch that the marker was decided for,
+// and no newer coordinator has written for it.
+func (t *Table) endsOwn(m *batch.Marker, tv2 bool) bool {
+	epoch := m.Producer.Epoch
+	if tv2 {
+		epoch--
+	}
+	e := t.lookup(m.Producer.ID)
+	return e.open() && e.epoch == epoch && e.coordinatorEpoch <= m.CoordinatorEpoch
 }
 
 func (t *Table) checkMarker(m *batch.Marker, tv2 bool) (Verdict, error) {

@@ -51,6 +51,8 @@
 // a coordinator:
 //
 //	M1  control batch without a marker                    accept, no effect
+//	M6  OnlyOwn, none open of its epoch (v2: of the one
+//	    before), or coordinator epoch < E's               ErrNotOwnTxn
 //	M2  epoch < E.epoch                                   ErrInvalidProducerEpoch
 //	M3  transactions v2, epoch = E.epoch: one open        ErrInvalidProducerEpoch
 //	                                      none open       DoneMarker: a retry, answer success, append nothing

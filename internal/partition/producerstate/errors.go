@@ -61,3 +61,6 @@ func (e *SnapshotError) Error() string {
 }
 
 func (e *SnapshotError) Unwrap() error { return ErrSnapshot }
+
+// ErrNotOwnTxn refuses a marker with Request.OnlyOwn. The coordinator then looks at the state of the producer.
+var ErrNotOwnTxn = errors.New("producerstate: the marker would not end its own transaction")

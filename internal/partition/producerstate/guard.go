@@ -36,6 +36,7 @@ type verification struct {
 // verifications has the verified producers that have not written yet, in the order of
 // their verification. Usually they are few.
 type verifications struct {
+	// handles leaves out handle 1. Most verifications are alone until their batch follows, and so need no map.
 	handles map[int64]uint32
 	all     pool[verification]
 	oldest  uint32
@@ -88,13 +89,33 @@ func (t *Table) Verify(p batch.Producer, baseSequence int32, tv2 bool, now int64
 // find returns the verification of a producer id, or nil if there is none. It is valid
 // until the next add or remove.
 func (v *verifications) find(id int64) *verification {
-	if len(v.handles) == 0 {
-		return nil
-	}
-	if handle, ok := v.handles[id]; ok {
+	if handle := v.handleOf(id); handle != 0 {
 		return v.all.at(handle)
 	}
 	return nil
+}
+
+// handleOf returns the handle of the verification of a producer id, or 0 if there is none.
+func (v *verifications) handleOf(id int64) uint32 {
+	switch {
+	case v.all.n == 0:
+		return 0
+	case v.all.at(1).id == id:
+		return 1
+	}
+	return v.handles[id]
+}
+
+// setHandle records where the verification of a producer id is. With 0, there is none.
+func (v *verifications) setHandle(id int64, handle uint32) {
+	if handle > 1 {
+		if v.handles == nil {
+			v.handles = make(map[int64]uint32)
+		}
+		v.handles[id] = handle
+	} else if len(v.handles) > 0 {
+		delete(v.handles, id)
+	}
 }
 
 // holds reports whether g is the valid guard of a producer.
@@ -110,11 +131,8 @@ func (v *verifications) add(p batch.Producer, unknown bool, now int64) *verifica
 	if v.all.n >= verificationsMax {
 		v.remove(v.all.at(v.oldest).id)
 	}
-	if v.handles == nil {
-		v.handles = make(map[int64]uint32)
-	}
 	handle := v.all.push()
-	v.handles[p.ID] = handle
+	v.setHandle(p.ID, handle)
 	added := v.all.at(handle)
 	*added = verification{
 		id:      p.ID,
@@ -140,15 +158,12 @@ func (v *verifications) add(p batch.Producer, unknown bool, now int64) *verifica
 
 // remove removes the verification of a producer id, if there is one.
 func (v *verifications) remove(id int64) {
-	if len(v.handles) == 0 {
+	handle := v.handleOf(id)
+	if handle == 0 {
 		return
 	}
-	handle, ok := v.handles[id]
-	if !ok {
-		return
-	}
-	delete(v.handles, id)
-	gone := *v.all.at(handle)
+	v.setHandle(id, 0)
+	gone := v.all.at(handle)
 	if gone.unknown {
 		v.unknown--
 		v.limit.add(-1)
@@ -157,7 +172,7 @@ func (v *verifications) remove(id int64) {
 	if end := v.all.n; handle != end {
 		moved := *v.all.at(end)
 		*v.all.at(handle) = moved
-		v.handles[moved.id] = handle
+		v.setHandle(moved.id, handle)
 		v.point(moved.prev, handle, moved.next, handle)
 	}
 	v.all.pop()

@@ -161,3 +161,11 @@ func (t *Table) lastStable(handle uint32, marker int64) int64 {
 	}
 	return t.entries.at(other).txnFirst
 }
+
+// OngoingSince returns the first offset of the transaction that a producer has ongoing with this epoch, or batch.None.
+func (t *Table) OngoingSince(p batch.Producer) int64 {
+	if e := t.lookup(p.ID); e.epoch == p.Epoch {
+		return e.txnFirst
+	}
+	return batch.None
+}

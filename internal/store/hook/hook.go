@@ -34,6 +34,22 @@ func Reached(l *log.Log, end int64, level log.Durability) bool {
 	return log.Hold(l, owner.Store()).Reached(end, level)
 }
 
+// Frozen is Log(l).Frozen.
+func Frozen(l *log.Log) bool { return log.Hold(l, owner.Store()).Frozen() }
+
+// GenerationOf is Log(l).Generation.
+func GenerationOf(l *log.Log) Generation { return log.Hold(l, owner.Store()).Generation() }
+
+// IsOngoingFrom is Log(l).IsOngoingFrom.
+func IsOngoingFrom(l *log.Log, p batch.Producer, offset int64) bool {
+	return log.Hold(l, owner.Store()).IsOngoingFrom(p, offset)
+}
+
+// EndOwnTransaction is Log(l).EndOwnTransaction.
+func EndOwnTransaction(ctx context.Context, l *log.Log, b batch.Batch, m *batch.Marker, tv2, try bool) (end int64, err error) {
+	return log.Hold(l, owner.Store()).EndOwnTransaction(ctx, b, m, tv2, try)
+}
+
 // AppendTo is Log(l).AppendTo.
 func AppendTo(
 	ctx context.Context, l *log.Log, a *log.Appended, b batch.Batch, o *log.AppendOptions, built owner.Built,
