@@ -82,8 +82,8 @@ type gathering struct {
 // One flush wakes many callers, and most of them send again at once. The journal puts off its next flush until they have
 // run, so an append before that gets no record to the disk any sooner. The batch therefore stays open for just as long.
 // Its first caller yields to those that were woken, and then appends it and waits for it, while the others sleep. That
-// only delays them, because each then asks the batch for the outcome itself. A caller that is alone in its partition,
-// or needs no flush, appends at once.
+// only delays them, because each then asks the batch for the outcome itself. A caller that needs no flush appends at
+// once. So does one with at most one other in its partition, because waking that costs as much as its append.
 //
 // The journal does not see the sleepers as its waiters, so it gets their number. It would otherwise flush the first
 // record that arrives, and the callers would fall into two groups that wait for each other's flushes. Keeping the batch
@@ -93,9 +93,10 @@ func (a Ack) waitTogether(ctx context.Context) error {
 	p := l.producer
 	journal, flushes := hook.Log(l.tenure.Load().Log).FlushFor(p.o.Durability)
 	if flushes && p.o.Linger >= 0 {
-		isAlone := l.sharers.waiting.Add(1) == 1
+		others := l.sharers.waiting.Add(1) - 1
 		defer l.sharers.waiting.Add(-1)
-		if !isAlone && s.gather(ctx, journal) {
+		isShared := others > 1 || s.gathering.Load() != nil
+		if isShared && s.gather(ctx, journal) {
 			defer s.gathering.Load().end(&p.sharing)
 		}
 	}

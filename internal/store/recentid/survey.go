@@ -187,8 +187,7 @@ func (s *Survey) Finish(lived, wall int64) *Table {
 func (s *Survey) fill(n int) {
 	t := s.table
 	in := &t.shards[n]
-	in.slots = make([]slot, s.pruneList(n)*100/fillLoaded+1)
-	clear(in.slots) // Otherwise each new page would fault twice: when find reads it, and when it is written.
+	in.slots = newSlots(s.pruneList(n), fillLoaded)
 	for _, chunk := range s.lists[n] {
 		for _, id := range chunk {
 			at := in.find(id.digest)

@@ -231,10 +231,17 @@ func (in *shard) rebuild(now uint32, more int) {
 	if in.used+more == 0 {
 		return
 	}
-	in.slots = make([]slot, (in.used+more)*100/fillRebuilt+1)
+	in.slots = newSlots(in.used+more, fillRebuilt)
 	for i := range old {
 		if old[i].expiry > now {
 			*in.find(old[i].digest) = old[i]
 		}
 	}
+}
+
+// newSlots returns free slots, of which n ids take a share in percent.
+func newSlots(n, fill int) []slot {
+	slots := make([]slot, n*100/fill+1)
+	clear(slots) // Otherwise each new page would fault twice: when find reads it, and when it is written.
+	return slots
 }
