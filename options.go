@@ -123,11 +123,12 @@ type Options struct {
 
 	// OnceWindow is how long Producer.SendOnce remembers an id after its first call. Choose more than
 	// the time for which clients repeat a request. An id may be remembered longer, above all after a
-	// restart, so do not use it for another request. The default is 5 minutes.
+	// restart, so do not use it for another request. The default is 5 minutes. Raise OnceIDsMax with it.
 	OnceWindow time.Duration
 	// OnceIDsMax limits the number of ids that a topic can get within OnceWindow. Each takes at most
 	// 80 bytes of memory. At the limit, SendOnce refuses new ids with ErrTooManyIDs, and forgets none
-	// early. The default is 10 million.
+	// early. The store warns from four fifths on. Older ids that it remembers after a restart do not
+	// count. The default is 10 million, which is 115 ids a second for a window of a day.
 	OnceIDsMax int
 
 	// ErasureTime is the time within which a removed record is erased from all files of the
@@ -157,7 +158,7 @@ type Options struct {
 	FS FS
 	// Logger receives the store's log messages. By default the store logs nothing, except that pools and
 	// pipelines report failed jobs, long waits and skipped records to slog.Default. So do the warnings
-	// about durations without a unit.
+	// about durations without a unit, and about the limits of SendOnce.
 	Logger *slog.Logger
 	// Events is called for each event, unless it is nil. It must not wait for the store or change
 	// it, for example by changing topics or by calling Reopen or Close.

@@ -34,14 +34,29 @@ func TestSendOnce_ChangeOfLeader(t *testing.T) {
 				return err
 			}
 			defer producer.Close(ctx)
+			var acks []oncelog.Ack
 			for n := range round + 1 {
-				ack, isRepeat, err := producer.SendOnce(ctx, "orders", strconv.Itoa(n), oncelog.Message{Key: []byte("key")})
+				id := strconv.Itoa(n)
+				ack, isRepeat, err := producer.SendOnceAsync(ctx, "orders", id, oncelog.Message{Key: []byte("key"), Value: fmt.Append(nil, round)})
 				if err != nil {
 					return err
 				}
-				offset, err := ack.Wait(ctx)
-				if err != nil || offset != int64(n) || (isRepeat != (n < round) && attempts == 1) {
-					return fmt.Errorf("id %d has the offset %d, isRepeat %t, and the error %v", n, offset, isRepeat, err)
+				if isRepeat != (n < round) && attempts == 1 {
+					return fmt.Errorf("id %d has isRepeat %t", n, isRepeat)
+				}
+				again, _, err := producer.SendOnce(ctx, "orders", id, oncelog.Message{})
+				if err != nil {
+					return err
+				}
+				acks = append(acks, ack, again)
+			}
+			for i, ack := range acks {
+				r, err := ack.Record(ctx)
+				if err != nil {
+					return err
+				}
+				if n := i / 2; r.Offset != int64(n) || string(r.Value) != strconv.Itoa(n) {
+					return fmt.Errorf("id %d has the record of round %s at offset %d", n, r.Value, r.Offset)
 				}
 			}
 			return nil

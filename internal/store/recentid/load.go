@@ -88,6 +88,7 @@ func (t *Topic) load(ctx context.Context, a *attempt) {
 	now, wall := r.lived(), r.o.Clock.Now()
 	table := x.survey.Finish(now, wall)
 	gaps := x.gaps(now)
+	t.warnOfRetention(ctx) // A short run may have no sweep.
 	t.run = x.survey.NextRun(wall, rand.Uint32())
 	t.mu.Lock()
 	t.attempt = nil

@@ -13,7 +13,8 @@ import (
 type warnings struct {
 	nearLimit, atLimit, config, retention, refusal reminder
 
-	// covered has, for each partition, the log start that was last found to lie before the window. Only sweeps use it.
+	// covered has, for each partition, the log start that was last found to lie before the window. The load
+	// uses it, and afterwards the sweeps.
 	covered map[int]int64
 }
 
@@ -92,7 +93,7 @@ func (t *Topic) warnOfRetention(ctx context.Context) {
 		}
 		if r.beginsInWindow(m.LogStart, first) && w.retention.take(r.lived()) {
 			t.warn("RetentionBytes is too small for the window, so SendOnce may refuse new ids after the next start or change of leader: "+
-				"raise it now, or lower Options.OnceWindow", "partition", tenure.Log.Partition().Index, "retention_bytes", limit)
+				"raise it a window before that, or lower Options.OnceWindow", "partition", tenure.Log.Partition().Index, "retention_bytes", limit)
 			return
 		}
 		if w.covered == nil {

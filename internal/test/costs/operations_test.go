@@ -70,6 +70,8 @@ var operations = []operation{
 			s.repeat(100, send)
 		}
 	}},
+	{name: "500 calls of SendOnceAsync, and their waits", run: webhook},
+	{name: "100 calls of Ack.Record", run: readBack},
 	{name: "the first SendOnce", needs: needs{touches: partitions | segments, lists: records, why: searchByTime}, run: func(s *site) {
 		if send := sendOnce(s); send != nil {
 			sleep(10 * time.Minute) // No record is within the window any more.
@@ -330,6 +332,44 @@ func sendOnce(s *site) func() {
 		_, isRepeat, err := p.SendOnce(ctx, orders, strconv.Itoa(id), message)
 		check(err)
 		expect("a repeat", isRepeat, false)
+	}
+}
+
+// webhook sends the events of one request, unless the release lacks SendOnceAsync.
+func webhook(s *site) {
+	p, ok := any(s.producer()).(interface {
+		SendOnceAsync(context.Context, string, string, oncelog.Message) (oncelog.Ack, bool, error)
+	})
+	if !ok {
+		return
+	}
+	acks := make([]oncelog.Ack, 500)
+	var ids []string
+	for n := range 2 * len(acks) { // The first request is not counted.
+		ids = append(ids, strconv.Itoa(n))
+	}
+	event := oncelog.Message{Key: []byte("key")}
+	s.repeat(1, func() {
+		for i := range acks {
+			ack, isRepeat, err := p.SendOnceAsync(ctx, orders, ids[0], event)
+			ids = ids[1:]
+			check(err)
+			expect("a repeat", isRepeat, false)
+			acks[i] = ack
+		}
+		for _, ack := range acks {
+			must(ack.Wait(ctx))
+		}
+	})
+}
+
+// readBack reads the record of an Ack, unless the release lacks Ack.Record.
+func readBack(s *site) {
+	ack, ok := any(must(s.producer().SendTo(ctx, first, message))).(interface {
+		Record(context.Context) (*oncelog.Record, error)
+	})
+	if ok {
+		s.repeat(100, func() { must(ack.Record(ctx)) })
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"time"
 
@@ -28,6 +29,8 @@ type onceHistory struct {
 	wall    time.Time
 	steps   int
 
+	unawaited []answer // of SendOnceAsync, in this life of the store
+	awaited   []answer // whose Wait has succeeded, in this life
 	calls     []*call
 	confirmed map[request]*call // the last original that was confirmed at DurabilityFsync
 }
@@ -41,8 +44,11 @@ type request struct {
 // call is a call of SendOnce. The value of its record is its index.
 type call struct {
 	request
-	at    time.Duration
-	place place // of its record, once that is confirmed
+	at       time.Duration
+	producer *oncelog.Producer
+	nth      int
+	isLost   bool  // its Ack has said so
+	place    place // of its record, once that is confirmed
 }
 
 func (h *onceHistory) play() {
@@ -54,8 +60,16 @@ func (h *onceHistory) play() {
 	h.weak = h.newProducer(oncelog.ProducerOptions{})
 	for range 20 + h.rng.IntN(60) {
 		switch choice := h.rng.IntN(40); {
-		case choice < 22:
+		case choice < 12:
 			h.check(h.sendOnce(context.Background()))
+		case choice < 16:
+			h.sendAsync()
+		case choice < 20:
+			h.check(h.await(context.Background()))
+		case choice < 22:
+			for _, a := range h.awaited {
+				h.checkRecord(a)
+			}
 		case choice < 25:
 			h.pass(pick(h.history, time.Second, 50*time.Second, 3*time.Minute))
 		case choice < 27:
@@ -72,6 +86,13 @@ func (h *onceHistory) play() {
 	}
 	if h.heal() {
 		h.pass(time.Second) // The store finds that its disk has space again.
+		for len(h.unawaited) > 0 {
+			a := h.await(context.Background())
+			if errors.Is(a.err, oncelog.ErrOutcomeUnknown) {
+				h.fail("Wait has no final answer on a store that works: %v", a.err)
+			}
+			h.check(a)
+		}
 		if a := h.sendOnce(context.Background()); a.err != nil && a.call.topic != nil {
 			h.fail("SendOnce fails on a store that works: %v", a.err)
 		}
@@ -92,17 +113,83 @@ type answer struct {
 	isFirm   bool // it promises that the record is on the disk
 	ack      oncelog.Ack
 	isRepeat bool
+	isLate   bool // other steps have come between the call and its wait
 	err      error
 }
 
 func (h *onceHistory) sendOnce(ctx context.Context) answer {
+	return h.send(ctx, (*oncelog.Producer).SendOnce)
+}
+
+// sendAsync sends a few requests, and keeps most of their Acks for later.
+func (h *onceHistory) sendAsync() {
+	h.tracef("without waiting:")
+	for range 1 + h.rng.IntN(5) {
+		a := h.send(context.Background(), (*oncelog.Producer).SendOnceAsync)
+		a.isLate = true
+		if a.err != nil {
+			h.check(a)
+		} else if h.rng.IntN(4) > 0 {
+			h.unawaited = append(h.unawaited, a)
+		}
+	}
+}
+
+// await waits for any Ack of SendOnceAsync. If there is none, it calls SendOnce.
+func (h *onceHistory) await(ctx context.Context) answer {
+	if len(h.unawaited) == 0 {
+		return h.sendOnce(ctx)
+	}
+	i := h.rng.IntN(len(h.unawaited))
+	a := h.unawaited[i]
+	_, a.err = a.ack.Wait(ctx)
+	h.tracef("wait for call %d: %v", a.call.nth, a.err)
+	if !errors.Is(a.err, oncelog.ErrOutcomeUnknown) {
+		h.unawaited = slices.Delete(h.unawaited, i, i+1)
+		a.call.isLost = a.err != nil
+	}
+	return a
+}
+
+// checkRecord compares Ack.Record with the log. It reports whether the log still has the record.
+func (h *onceHistory) checkRecord(a answer) (isThere bool) {
+	ctx := context.Background()
+	offset, err := a.ack.Wait(ctx)
+	h.must(err)
+	r, err := a.ack.Record(ctx)
+	if a.call.topic != h.topics[a.call.topic.name] {
+		if !errors.Is(err, oncelog.ErrUnknownPartition) {
+			h.fail("Record of call %d returns %v, although its topic was deleted", a.call.nth, err)
+		}
+		return false
+	}
+	originals, unreadable := h.originals(a.call.topic.name)
+	if unreadable != nil {
+		return false
+	}
+	c := originals[place{a.ack.Partition().Index, offset}]
+	isThere = c == a.call || (a.isRepeat && c != nil && c.request == a.call.request && c.nth < a.call.nth)
+	switch {
+	case isThere && err == nil && r.Offset == offset && string(r.Value) == strconv.Itoa(c.nth):
+	case !a.isFirm && !isThere && errors.Is(err, oncelog.ErrTruncated):
+	default:
+		h.fail("Record of call %d returns %+v and %v, where the log has %+v", a.call.nth, r, err, c)
+	}
+	return isThere
+}
+
+// onceCall is SendOnce or SendOnceAsync.
+type onceCall func(*oncelog.Producer, context.Context, string, string, oncelog.Message) (oncelog.Ack, bool, error)
+
+func (h *onceHistory) send(ctx context.Context, send onceCall) answer {
 	name := pick(h.history, "a", "a", "a", "b")
-	c := &call{request: request{h.topics[name], "id-" + strconv.Itoa(h.rng.IntN(onceIDs))}, at: h.elapsed}
+	c := &call{request: request{h.topics[name], "id-" + strconv.Itoa(h.rng.IntN(onceIDs))}, at: h.elapsed, nth: len(h.calls)}
 	value := []byte(strconv.Itoa(len(h.calls)))
 	h.calls = append(h.calls, c)
 	p := pick(h.history, h.producer, h.weak)
+	c.producer = p
 	a := answer{call: c, isFirm: p == h.producer || h.options.Durability == oncelog.DurabilityFsync}
-	a.ack, a.isRepeat, a.err = p.SendOnce(ctx, name, c.id, oncelog.Message{Key: value, Value: value}) // A repeat has another key.
+	a.ack, a.isRepeat, a.err = send(p, ctx, name, c.id, oncelog.Message{Key: value, Value: value}) // A repeat has another key.
 	h.tracef("call %s sends %s to %s, firm %t: %v, repeat %t, %v", value, c.id, name, a.isFirm, a.ack.Partition(), a.isRepeat, a.err)
 	return a
 }
@@ -118,10 +205,16 @@ func (h *onceHistory) check(a answer) {
 		}
 		return
 	}
+	h.awaited = append(h.awaited, a)
+	if !h.checkRecord(a) && a.isLate { // The record was stored, and has gone for a reason that checkRecord allows.
+		return
+	}
 	offset, err := a.ack.Wait(context.Background())
 	h.must(err)
 	at := place{a.ack.Partition().Index, offset}
-	if first := h.confirmed[a.call.request]; first != nil && h.elapsed-first.at < onceWindow && first.place != at {
+	first := h.confirmed[a.call.request]
+	isLatest := first == nil || first.nth <= a.call.nth
+	if first != nil && isLatest && a.call.at-first.at < onceWindow && first.place != at {
 		h.fail("%s is at %v, but was confirmed at %v only %v ago", a.call.id, at, first.place, h.elapsed-first.at)
 	}
 	originals, err := h.originals(a.call.topic.name)
@@ -139,7 +232,7 @@ func (h *onceHistory) check(a answer) {
 	default:
 		h.counts.Stored++
 	}
-	if a.isFirm {
+	if a.isFirm && isLatest {
 		original.place = at
 		h.confirmed[original.request] = original
 	}
@@ -167,7 +260,14 @@ func (h *onceHistory) originals(name string) (map[place]*call, error) {
 		}
 	})
 	for at, c := range found {
+		if c.isLost {
+			h.fail("call %d is stored at %v, although its Ack has reported a loss", c.nth, at)
+		}
 		for otherAt, other := range found {
+			isBefore := at.partition == otherAt.partition && at.offset < otherAt.offset
+			if isBefore && c.producer == other.producer && c.nth > other.nth {
+				h.fail("call %d has overtaken call %d", c.nth, other.nth)
+			}
 			if at != otherAt && c.id == other.id && (c.at-other.at).Abs() < onceWindow {
 				h.fail("%s is stored twice in %s, at %v and %v", c.id, name, at, otherAt)
 			}
@@ -246,9 +346,10 @@ func (h *onceHistory) interrupt() {
 		}
 		return nil
 	}})
-	a := h.sendOnce(ctx)
+	a := pick(h.history, h.sendOnce, h.await)(ctx)
 	h.disk.SetPlan(faultfs.Plan{})
 	if image != nil {
+		a.call.isLost = false // That answer came after the crash.
 		h.restart(image)
 	} else {
 		h.check(a)
@@ -279,6 +380,8 @@ func (h *onceHistory) restart(image *oncelog.MemFS) {
 	store, err := oncelog.Open("data", h.options)
 	h.must(err)
 	h.store = store
+	h.unawaited = nil
+	h.awaited = nil
 	h.producer = h.newProducer(oncelog.ProducerOptions{Durability: oncelog.DurabilityFsync})
 	h.weak = h.newProducer(oncelog.ProducerOptions{})
 	for _, name := range topicNames {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -38,6 +39,8 @@ func newAPI(running context.Context, store *oncelog.Store, producer *oncelog.Pro
 	return http.MaxBytesHandler(mux, bodyBytesMax)
 }
 
+var errKeyReused = errors.New("this Idempotency-Key was used for another request: give each request its own")
+
 // post stores an order or a payment once, however often the client repeats its request.
 func (a *api) post(r *http.Request, topic string) (any, error) {
 	amount, err := io.ReadAll(r.Body)
@@ -55,6 +58,15 @@ func (a *api) post(r *http.Request, topic string) (any, error) {
 	ack, isRepeat, err := a.producer.SendOnce(r.Context(), topic, id, m)
 	if err != nil {
 		return nil, err
+	}
+	if isRepeat {
+		first, err := ack.Record(r.Context())
+		if err != nil {
+			return nil, err
+		}
+		if !bytes.Equal(first.Key, m.Key) || !bytes.Equal(first.Value, m.Value) {
+			return nil, errKeyReused
+		}
 	}
 	offset, err := ack.Wait(r.Context()) // It returns at once, because the record is durable.
 	return map[string]any{"offset": offset, "repeat": isRepeat}, err
@@ -153,6 +165,8 @@ func statusOf(err error) int {
 		return http.StatusRequestEntityTooLarge
 	case isMistake, errors.Is(err, batch.ErrInvalidRecord), errors.Is(err, batch.ErrInvalidTimestamp):
 		return http.StatusBadRequest
+	case errors.Is(err, errKeyReused):
+		return http.StatusUnprocessableEntity
 	case errors.Is(err, oncelog.ErrUnknownPartition):
 		return http.StatusNotFound
 	case errors.Is(err, oncelog.ErrOffsetOutOfRange):

@@ -47,6 +47,9 @@ func TestAPI_StatusCodes(t *testing.T) {
 		want(416, "", "GET", "/topics/orders?from=7", "", "")
 		want(200, `{"records":[],"next":0}`, "GET", "/topics/orders?wait=30s", "", "")
 		want(200, `"offset":0`, "POST", "/orders/a", "1", "7")
+		want(200, `"repeat":true`, "POST", "/orders/a", "1", "7")
+		want(422, "Idempotency-Key", "POST", "/orders/a", "1", "8")
+		want(422, "Idempotency-Key", "POST", "/orders/b", "1", "7")
 		want(200, `{"records":[{"key":"a","value":"7"}],"next":1}`, "GET", "/topics/orders", "", "")
 
 		began := time.Now()

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
 )
 
 // settings are the flags that the service itself needs.
@@ -71,6 +72,11 @@ func run(ctx context.Context, store *oncelog.Store, set settings, serve func(con
 	producer, err := store.NewProducer(ctx, oncelog.ProducerOptions{})
 	if err != nil {
 		return err
+	}
+	for _, topic := range []string{"orders", "payments"} { // An empty call only loads the ids, so that no request waits for them.
+		if _, _, err := producer.SendOnce(ctx, topic, "", oncelog.Message{}); !errors.Is(err, batch.ErrInvalidRecord) {
+			return err
+		}
 	}
 	return runAll(ctx,
 		func(ctx context.Context) error { return serve(ctx, newAPI(ctx, store, producer)) },
@@ -138,6 +144,8 @@ func metricsOf(store *oncelog.Store) expvar.Func {
 			"unhealthy_partitions": m.Refused + m.Latched + m.Damaged,
 			"disk_full":            m.Full,
 			"journal_failed":       m.JournalErr != nil,
+			"request_ids":          m.OnceIDs,
+			"request_ids_max":      m.OnceIDsMax,
 			"ongoing_transactions": store.Transactions().Metrics().Ongoing,
 		}
 	}
