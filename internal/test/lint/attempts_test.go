@@ -14,6 +14,7 @@ var triedLocks = map[[2]string]string{
 	{"", "r.gate"}:                           "the caller waits",
 	{"", "p.enlisting"}:                      "each append adds its own partition",
 	{"broker", "o.draining"}:                 "the write fails",
+	{"internal/basics/invariant", "mu"}:      "it only shows that the lock is held",
 	{"internal/partition/segment", "s.mu"}:   "the file stays in the ring",
 	{"internal/partition/segment", "w.mu"}:   "the file stays in the ring",
 	{"internal/partition/wal", "m.mu"}:       "the simulator asks again",
