@@ -62,6 +62,9 @@ func (l *Log) Await(ctx context.Context, end int64, level Durability) error {
 		return ErrTruncated
 	}
 	p.Offset = end
+	if l.front.HasReached(end, flushes) && !p.IsTruncated() {
+		return nil
+	}
 	if flushes {
 		if err := l.waitDurable(ctx, p); err != nil {
 			return wrapOutcomeUnknown(err)

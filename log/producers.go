@@ -66,13 +66,14 @@ func (l *Log) Guard(p batch.Producer, baseSequence int32, tv2 bool) (g storage.G
 	}
 	now := l.steady()
 	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
-	if !l.table.HasRoomFor(p.ID) {
+	if l.table.HasRoomFor(p.ID) {
+		g, needed = l.table.Verify(p, baseSequence, tv2, now)
+	} else {
 		l.rememberOverLimitLocked(p, baseSequence)
-		return 0, false, producerstate.ErrTooManyProducers
+		err = producerstate.ErrTooManyProducers
 	}
-	g, needed = l.table.Verify(p, baseSequence, tv2, now)
-	return g, needed, nil
+	l.appendMu.Unlock()
+	return g, needed, err
 }
 
 // ExpireProducers removes the state of the producers that have been idle for longer than

@@ -28,7 +28,9 @@ func (t *Table) Apply(h *batch.Header, m *batch.Marker, now int64) (CompletedTxn
 	case h.IsControl() && m == nil, h.Producer.ID < 0:
 		return CompletedTxn{}, false
 	case h.IsControl():
-		return t.applyMarker(h, m, now)
+		var completed CompletedTxn
+		ended := t.ApplyMarker(h, m, now, &completed)
+		return completed, ended
 	}
 	t.ApplyData(h, now)
 	return CompletedTxn{}, false
@@ -86,7 +88,8 @@ func (t *Table) ApplyData(h *batch.Header, now int64) {
 	t.checkLinks(handle)
 }
 
-func (t *Table) applyMarker(h *batch.Header, m *batch.Marker, now int64) (CompletedTxn, bool) {
+// ApplyMarker is Apply for a marker. It reports whether that has ended a transaction, and then sets *completed.
+func (t *Table) ApplyMarker(h *batch.Header, m *batch.Marker, now int64, completed *CompletedTxn) bool {
 	p := h.Producer // also the producer of the marker
 	handle, e := t.change(p.ID)
 	if e.epoch != p.Epoch {
@@ -95,10 +98,9 @@ func (t *Table) applyMarker(h *batch.Header, m *batch.Marker, now int64) (Comple
 	}
 	t.guards.remove(p.ID)
 
-	completed := CompletedTxn{}
 	ended := e.open()
 	if ended {
-		completed = CompletedTxn{
+		*completed = CompletedTxn{
 			ProducerID: p.ID,
 			First:      e.txnFirst,
 			Last:       h.BaseOffset,
@@ -111,5 +113,5 @@ func (t *Table) applyMarker(h *batch.Header, m *batch.Marker, now int64) (Comple
 	e.coordinatorEpoch = m.CoordinatorEpoch
 	e.time, e.seen = m.Timestamp, now
 	t.link(handle)
-	return completed, ended
+	return ended
 }

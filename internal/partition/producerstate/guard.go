@@ -36,7 +36,9 @@ type verification struct {
 // verifications has the verified producers that have not written yet, in the order of
 // their verification. Usually they are few.
 type verifications struct {
-	// handles leaves out handle 1. Most verifications are alone until their batch follows, and so need no map.
+	// last is the most recent one, unless its guard is 0. Its batch usually follows before the next verification, so
+	// only that moves it to the list, which the next four fields make up.
+	last    verification
 	handles map[int64]uint32
 	all     pool[verification]
 	oldest  uint32
@@ -89,33 +91,16 @@ func (t *Table) Verify(p batch.Producer, baseSequence int32, tv2 bool, now int64
 // find returns the verification of a producer id, or nil if there is none. It is valid
 // until the next add or remove.
 func (v *verifications) find(id int64) *verification {
-	if handle := v.handleOf(id); handle != 0 {
+	if v.last.id == id && v.last.guard != 0 {
+		return &v.last
+	}
+	if len(v.handles) == 0 {
+		return nil
+	}
+	if handle, ok := v.handles[id]; ok {
 		return v.all.at(handle)
 	}
 	return nil
-}
-
-// handleOf returns the handle of the verification of a producer id, or 0 if there is none.
-func (v *verifications) handleOf(id int64) uint32 {
-	switch {
-	case v.all.n == 0:
-		return 0
-	case v.all.at(1).id == id:
-		return 1
-	}
-	return v.handles[id]
-}
-
-// setHandle records where the verification of a producer id is. With 0, there is none.
-func (v *verifications) setHandle(id int64, handle uint32) {
-	if handle > 1 {
-		if v.handles == nil {
-			v.handles = make(map[int64]uint32)
-		}
-		v.handles[id] = handle
-	} else if len(v.handles) > 0 {
-		delete(v.handles, id)
-	}
 }
 
 // holds reports whether g is the valid guard of a producer.
@@ -128,51 +113,67 @@ func (v *verifications) holds(id int64, g Guard) bool {
 }
 
 func (v *verifications) add(p batch.Producer, unknown bool, now int64) *verification {
-	if v.all.n >= verificationsMax {
-		v.remove(v.all.at(v.oldest).id)
+	if v.last.guard != 0 {
+		v.listLast()
 	}
-	handle := v.all.push()
-	v.setHandle(p.ID, handle)
-	added := v.all.at(handle)
-	*added = verification{
+	v.last = verification{
 		id:      p.ID,
 		created: now,
 		guard:   Guard(lastGuard.Add(1)),
 		lowest:  batch.None,
-		prev:    v.newest,
 		epoch:   p.Epoch,
 		unknown: unknown,
 	}
-	if unknown {
-		v.unknown++
-		v.limit.add(1)
+	v.count(&v.last, 1)
+	return &v.last
+}
+
+// count adds n verifications like this one to those that count for the limit.
+func (v *verifications) count(like *verification, n int) {
+	if like.unknown {
+		v.unknown += n
+		v.limit.add(n)
 	}
-	if v.newest == 0 {
-		v.oldest = handle
-	} else {
-		v.all.at(v.newest).next = handle
+}
+
+// listLast copies v.last to the end of the list.
+func (v *verifications) listLast() {
+	if v.all.n+1 >= verificationsMax {
+		v.removeListed(v.all.at(v.oldest).id)
 	}
-	v.newest = handle
-	return added
+	if v.handles == nil {
+		v.handles = make(map[int64]uint32)
+	}
+	handle := v.all.push()
+	v.handles[v.last.id] = handle
+	v.last.prev = v.newest
+	*v.all.at(handle) = v.last
+	v.point(v.newest, handle, 0, handle)
 }
 
 // remove removes the verification of a producer id, if there is one.
 func (v *verifications) remove(id int64) {
-	handle := v.handleOf(id)
-	if handle == 0 {
+	if v.last.id == id && v.last.guard != 0 {
+		v.last.guard = 0
+		v.count(&v.last, -1)
+	} else if v.all.n > 0 {
+		v.removeListed(id)
+	}
+}
+
+func (v *verifications) removeListed(id int64) {
+	handle, ok := v.handles[id]
+	if !ok {
 		return
 	}
-	v.setHandle(id, 0)
-	gone := v.all.at(handle)
-	if gone.unknown {
-		v.unknown--
-		v.limit.add(-1)
-	}
+	delete(v.handles, id)
+	gone := *v.all.at(handle)
+	v.count(&gone, -1)
 	v.point(gone.prev, gone.next, gone.next, gone.prev)
 	if end := v.all.n; handle != end {
 		moved := *v.all.at(end)
 		*v.all.at(handle) = moved
-		v.setHandle(moved.id, handle)
+		v.handles[moved.id] = handle
 		v.point(moved.prev, handle, moved.next, handle)
 	}
 	v.all.pop()
@@ -196,11 +197,11 @@ func (v *verifications) point(prev, next, after, before uint32) {
 // expire removes at most n verifications that were created olderThan ms ago or earlier.
 func (v *verifications) expire(now, olderThan int64, n int) int {
 	for i := range n {
-		if v.oldest == 0 {
-			return i
+		oldest := &v.last
+		if v.oldest != 0 {
+			oldest = v.all.at(v.oldest)
 		}
-		oldest := v.all.at(v.oldest)
-		if now-oldest.created < olderThan {
+		if oldest.guard == 0 || now-oldest.created < olderThan {
 			return i
 		}
 		v.remove(oldest.id)

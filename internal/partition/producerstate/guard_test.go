@@ -51,7 +51,7 @@ func TestVerificationsAreBounded(t *testing.T) {
 		}
 		last = g
 	}
-	if n := table.guards.all.n; n != verificationsMax {
+	if n := table.guards.all.n + 1; n != verificationsMax { // The last one is not listed.
 		t.Fatalf("%d verifications", n)
 	}
 	for id, want := range map[int64]bool{0: false, 1: true, verificationsMax: true} {

@@ -21,9 +21,12 @@ type UsedIDs struct {
 
 // Add records that a log has a batch with this id. It ignores negative ids, and does nothing if u is nil.
 func (u *UsedIDs) Add(id int64) {
-	if u == nil {
-		return
+	if u != nil && (id >= u.free.Load() || id >= u.end.Load()) {
+		u.add(id)
 	}
+}
+
+func (u *UsedIDs) add(id int64) {
 	if id < HugeID {
 		raise(&u.end, id+1)
 	}

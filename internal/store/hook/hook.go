@@ -40,6 +40,9 @@ func Frozen(l *log.Log) bool { return log.Hold(l, owner.Store()).Frozen() }
 // GenerationOf is Log(l).Generation.
 func GenerationOf(l *log.Log) Generation { return log.Hold(l, owner.Store()).Generation() }
 
+// EndsAt is Log(l).EndsAt.
+func EndsAt(l *log.Log, end int64) bool { return log.Hold(l, owner.Store()).EndsAt(end) }
+
 // IsOngoingFrom is Log(l).IsOngoingFrom.
 func IsOngoingFrom(l *log.Log, p batch.Producer, offset int64) bool {
 	return log.Hold(l, owner.Store()).IsOngoingFrom(p, offset)

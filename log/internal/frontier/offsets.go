@@ -63,6 +63,11 @@ func (f *Frontiers) load() Offsets {
 	return now
 }
 
+// HasReached reports whether the records before end are visible, and with durable also on the disk.
+func (f *Frontiers) HasReached(end int64, durable bool) bool {
+	return f.highWatermark.Load() >= end && (!durable || f.durable.Load() >= end)
+}
+
 // LogStart returns the first offset that may be read.
 func (f *Frontiers) LogStart() int64 { return f.logStart.Load() }
 
