@@ -174,6 +174,7 @@ func (h *handle) Verify(ctx context.Context, p batch.Producer, partitions []stor
 		return err
 	}
 	h.shard.mu.Lock()
-	defer h.shard.mu.Unlock()
-	return decideVerify(h.entryLocked().subject(), h.id, p, partitions)
+	err := decideVerify(h.entryLocked().subject(), h.id, p, partitions)
+	h.shard.mu.Unlock()
+	return err
 }

@@ -34,7 +34,6 @@ func (h *handle) change(ctx context.Context, d *decision, decide func(subject) e
 
 	at, err := h.logDecision(ctx, l, d)
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	e.changing = false
 	if err == nil && p.log.Load() != l { // the log was read again meanwhile, and its state is newer
 		err = errors.Join(ErrUnavailable, log.ErrOutcomeUnknown)
@@ -52,6 +51,7 @@ func (h *handle) change(ctx context.Context, d *decision, decide func(subject) e
 	if err != nil && e.t.Producer.Epoch == batch.None && !e.isForgotten {
 		s.forget(e) // created for a producer that was never logged
 	}
+	s.mu.Unlock()
 	return at, err
 }
 

@@ -34,9 +34,9 @@ var completions = sync.Pool{New: func() any { return new(completion) }}
 
 func (k *completion) release() {
 	clear(k.ends)
-	ends, marker := k.ends[:0], k.marker
-	*k = completion{}
-	k.ends, k.marker = ends, marker
+	k.ends = k.ends[:0]
+	k.handle, k.log = handle{}, nil // The pool must keep neither a coordinator nor a log.
+	k.all.logs, k.left.logs = nil, nil
 	completions.Put(k)
 }
 

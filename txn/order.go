@@ -19,6 +19,10 @@ func (c *Coordinator) barrier(ctx context.Context, n int, partitions, next *part
 	if c.serves(state) && c.servesAll(partitions) && c.servesAll(next) {
 		return c.store.OrderLogs(ctx, partitions.logs, state, next.logs)
 	}
+	return c.barrierByName(ctx, n, partitions, next)
+}
+
+func (c *Coordinator) barrierByName(ctx context.Context, n int, partitions, next *partitionList) error {
 	set := newPartitionList()
 	defer set.release()
 	set.names = append(set.names, partitions.names...)

@@ -131,8 +131,11 @@ func appendPartitions(dst []byte, t *Transaction) []byte {
 		topics++
 	}
 	dst = appendCount(dst, topics, t.V0)
-	for rest := t.Partitions; len(rest) > 0; {
-		n := inFirstTopic(rest)
+	for rest := t.Partitions; len(rest) > 0; topics-- {
+		n := len(rest)
+		if topics > 1 {
+			n = inFirstTopic(rest)
+		}
 		if t.V0 {
 			dst = binary.BigEndian.AppendUint16(dst, uint16(len(rest[0].Topic)))
 		} else {
@@ -153,11 +156,13 @@ func appendPartitions(dst []byte, t *Transaction) []byte {
 
 // inFirstTopic returns how many partitions at the start of a list have the same topic. The list is not empty.
 func inFirstTopic(list []topic.Partition) int {
-	n := 1
-	for n < len(list) && list[n].Topic == list[0].Topic {
-		n++
+	first := list[0].Topic
+	for n := 1; n < len(list); n++ {
+		if list[n].Topic != first {
+			return n
+		}
 	}
-	return n
+	return len(list)
 }
 
 // appendCount appends the length of an array. -1 means null.

@@ -103,6 +103,10 @@ func (m *partitionList) release() {
 
 // keepLogs gives a sorted list the logs of another one, all of whose partitions it has.
 func (m *partitionList) keepLogs(from *partitionList) {
+	if slices.Equal(m.names, from.names) { // A producer often adds all its partitions at once, and in their order.
+		m.logs = append(m.logs[:0], from.logs...)
+		return
+	}
 	for len(m.logs) < len(m.names) {
 		m.logs = append(m.logs, nil)
 	}

@@ -14,24 +14,24 @@ import (
 
 // write publishes a record in the log from which the state of the id was read. found has the partitions of a
 // commit. After an error with an unknown outcome, the log is read again before the next decision.
-func (h *handle) write(ctx context.Context, l *log.Log, t *Transaction, found *partitionList, durable bool) (position, error) {
-	c, n := h.c, h.n
+func (h *handle) write(ctx context.Context, l *log.Log, t *Transaction, found *partitionList, durable bool) (at position, err error) {
+	c := h.c
 	t.V0, t.more = t.V0 && c.writesV0(), moreTags{}
 	t.isCut = t.isCut && t.State == Ongoing
-	w := statetopic.NewWriter()
-	defer w.Release()
 	most := hook.LiveConfig(l).BatchMost()
+	w := statetopic.NewWriter()
 	b, err := c.buildRecord(w, h.id, t, found, most, durable)
-	if err != nil {
-		return position{}, err
+	switch {
+	case err != nil:
+	case t.inDoubt() && t.NextEpoch >= 0: // a takeover, which must be as possible as a decision
+		at, err = c.publish(ctx, h.n, l, b, reserves[Empty])
+	case t.State == Ongoing && len(b)+decisionBytes > most:
+		err = fmt.Errorf("%w: %d take a record of %d bytes, the transaction log takes %d", ErrTooManyPartitions, len(t.Partitions), len(b), most)
+	default:
+		at, err = c.publish(ctx, h.n, l, b, reserves[t.State])
 	}
-	if t.inDoubt() && t.NextEpoch >= 0 { // a takeover, which must be as possible as a decision
-		return c.publish(ctx, n, l, b, reserves[Empty])
-	}
-	if t.State == Ongoing && len(b)+decisionBytes > most {
-		return position{}, fmt.Errorf("%w: %d take a record of %d bytes, the transaction log takes %d", ErrTooManyPartitions, len(t.Partitions), len(b), most)
-	}
-	return c.publish(ctx, n, l, b, reserves[t.State])
+	w.Release()
+	return at, err
 }
 
 // reserves has the reserved space that records of each state may use on a full disk, so
