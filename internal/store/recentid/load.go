@@ -139,9 +139,9 @@ type loader struct {
 type stretch struct {
 	tenure    *catalog.Tenure
 	from, to  int64  // of the records that are not read yet; to is exclusive
-	timestamp int64  // of its first record
 	bytes     int64  // that are read
 	first     *Stamp // of its first original
+	timestamp int64  // of that too, because other records can have any
 }
 
 func newLoader(r *Registry, topic string) *loader {
@@ -208,7 +208,7 @@ func (x *loader) beginPartition(ctx context.Context) error {
 		return nil
 	}
 	x.tenures[l.Partition().Index] = tenure
-	x.current = &stretch{tenure: tenure, from: first.Offset, to: at.LogEnd, timestamp: first.Timestamp}
+	x.current = &stretch{tenure: tenure, from: first.Offset, to: at.LogEnd}
 	if at.LogStart > 0 && x.all.beginsInWindow(at.LogStart, first) {
 		x.cuts = append(x.cuts, x.current)
 	}
@@ -269,6 +269,7 @@ func (x *loader) readSome(ctx context.Context, records *batch.Records) error {
 		s.from = o.Offset + 1
 		if s.first == nil {
 			s.first = new(o.Stamp)
+			s.timestamp = o.Timestamp
 		}
 	}
 	origin := x.all.OriginOf(tp.Topic, tp.Index)
@@ -286,10 +287,10 @@ func (x *loader) readSome(ctx context.Context, records *batch.Records) error {
 }
 
 // gap stands for the ids that retention by size may have removed from a partition before they were loaded. They are
-// older than the store's start, than the first original that is left, and than the first record that is left.
+// older than the store's start, and than the first original that is left.
 type gap struct {
 	*stretch
-	end int64 // the running time at which the first two have left the window
+	end int64 // the running time at which one of the two has certainly left the window
 }
 
 // gaps returns the gaps of a load that is complete. Retention by size leaves at least RetentionBytes.
@@ -328,7 +329,8 @@ func (t *Topic) checkGapsLocked(now int64) error {
 	}
 	old := t.all.cutoff()
 	t.gaps = slices.DeleteFunc(t.gaps, func(g gap) bool {
-		return now >= g.end || g.timestamp < old.Certain || g.tenure.IsDeleted()
+		isOld := g.first != nil && g.timestamp < old.Certain // A stamp does not know the time of later runs.
+		return now >= g.end || isOld || g.tenure.IsDeleted()
 	})
 	if len(t.gaps) == 0 {
 		return nil
