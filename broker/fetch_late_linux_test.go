@@ -94,7 +94,7 @@ func TestFetch_DamageInALargeResponse(t *testing.T) {
 				intact := noiseIn(t, b, i, verifyFirstBytes)
 				damaged := noiseIn(t, b, i, sendFileMin)
 				if way == "file" {
-					awaitSendFile(t, b, i, 1)
+					awaitCheckpoint(t, b, i, 1)
 				}
 				bits := field.bits
 				if field.name == "length" { // A longer batch would not fit into the file.
@@ -140,7 +140,7 @@ func TestFetch_DamageInSeveralPartitions(t *testing.T) {
 			want[i] = noiseIn(t, b, i, 400_000)
 			second := noiseIn(t, b, i, 400_000)
 			noiseIn(t, b, i, checkpointBytes)
-			awaitSendFile(t, b, i, 2)
+			awaitCheckpoint(t, b, i, 2)
 			if i == 1 {
 				want[i] = append(want[i], second...)
 			} else {

@@ -101,7 +101,7 @@ func bothWays(t *testing.T, test func(t *testing.T, b *Broker, path string, cont
 		t.Run(way, func(t *testing.T) {
 			b, path, content := withSegment(t, 30, oncelog.Options{CheckpointInterval: interval}, Options{})
 			if way == "file" {
-				awaitSendFile(t, b, 0, 29)
+				awaitCheckpoint(t, b, 0, 29)
 			}
 			test(t, b, path, content)
 		})

@@ -17,11 +17,11 @@ import (
 	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
-// awaitSendFile waits until the batch at an offset of a partition of "orders" may be sent from its file.
-func awaitSendFile(t *testing.T, b *Broker, partition int, offset int64) {
+// awaitCheckpoint waits until the batch at an offset of a partition of "orders" may be sent from its file.
+func awaitCheckpoint(t *testing.T, b *Broker, partition int, offset int64) {
 	t.Helper()
 	asked := []oncelog.FetchRequest{{TopicPartition: oncelog.TopicPartition{Topic: "orders", Index: int32(partition)}, Offset: offset}}
-	until(t, "the batch may be sent from its file", func() bool {
+	until(t, "a checkpoint covers the batch", func() bool {
 		results, err := b.Store().Fetch(t.Context(), asked, oncelog.FetchOptions{InPlace: true})
 		if err != nil {
 			t.Fatal(err)
@@ -31,15 +31,6 @@ func awaitSendFile(t *testing.T, b *Broker, partition int, offset int64) {
 	})
 }
 
-// sentAfterCheckpoint returns the configuration of a topic whose batches are copied until a checkpoint covers them.
-func sentAfterCheckpoint(b *Broker, partitions int) oncelog.TopicConfig {
-	config := oncelog.TopicConfig{Partitions: partitions}
-	if b.cluster == nil {
-		config.Durability = oncelog.DurabilityOS
-	}
-	return config
-}
-
 // checkpointBytes makes a checkpoint due in aloneAndInCluster.
 const checkpointBytes = 1_000_000
 
@@ -47,7 +38,7 @@ const checkpointBytes = 1_000_000
 func checkpointed(t *testing.T, b *Broker, partition int) {
 	t.Helper()
 	noiseIn(t, b, partition, checkpointBytes)
-	awaitSendFile(t, b, partition, 1)
+	awaitCheckpoint(t, b, partition, 1)
 }
 
 // aloneAndInCluster runs a test with a broker of each kind on the disk. It has no topic.
@@ -102,7 +93,7 @@ func TestFetch_PartitionsOfEverySize(t *testing.T) {
 	aloneAndInCluster(t, func(t *testing.T, b *Broker, _ string) {
 		sizes := []int{sendFileMin, 10, copiedMax, 900_000, 300_000, 50_000, 0, 400_000, 250_000}
 		const late = 7 // this partition has no checkpoint
-		if err := b.Store().CreateTopic(t.Context(), "orders", sentAfterCheckpoint(b, len(sizes))); err != nil {
+		if err := b.Store().CreateTopic(t.Context(), "orders", oncelog.TopicConfig{Partitions: len(sizes)}); err != nil {
 			t.Fatal(err)
 		}
 		want := make([][]byte, len(sizes))
@@ -138,7 +129,7 @@ func TestFetch_PartitionsOfEverySize(t *testing.T) {
 func TestFetch_FromTheFileOnlyBelowTheRecoveryPoint(t *testing.T) {
 	sample.Slow(t)
 	aloneAndInCluster(t, func(t *testing.T, b *Broker, dir string) {
-		if err := b.Store().CreateTopic(t.Context(), "orders", sentAfterCheckpoint(b, 1)); err != nil {
+		if err := b.Store().CreateTopic(t.Context(), "orders", oncelog.TopicConfig{}); err != nil {
 			t.Fatal(err)
 		}
 		const pos = 1000

@@ -29,7 +29,6 @@ type readSide struct {
 	front    frontier.Frontiers // how far the log reaches, and who waits for that
 	epochs   epochs.Cache
 	recorded atomic.Int64 // a recovery point that is known to be durable
-	proven   atomic.Int64 // the journal keeps recovery from cutting below this offset; see isSettled
 
 	isTiered     atomic.Bool // The store may have the offsets before the first segment in its bucket.
 	wasCompacted atomic.Bool // A swap since Load may have left offsets without a batch.

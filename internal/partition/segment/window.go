@@ -104,11 +104,6 @@ func (s *Segment) openWindow(h *Handle, pos int64) *Window {
 // Path returns the path of the file.
 func (w *Window) Path() string { return w.segment.Path(KindLog) }
 
-// IsSynced reports whether the bytes of the file below a position are known to be on the disk.
-func (w *Window) IsSynced(below int64) bool {
-	return below <= w.segment.synced.Load() || w.segment.buffer.Load().IsSynced(below)
-}
-
 // SendFile does the same as vfs.SendFile with the file of the window, which it opens if necessary.
 // It returns ErrGone once the segment is retired.
 func (w *Window) SendFile(socket uintptr, pos int64, n int) (int, error) {

@@ -26,12 +26,10 @@ const childVariable = "KERNEL_TEST_CHILD"
 //	read               prints "has PARTITION NUMBER" for each committed record
 //	reopen             calls Reopen for each partition
 //	chores             leaves work for the commands; see leaveChores
-//	send               leaves fresh batches in the operator's socket; see send
 type setup struct {
 	Dir        string
 	Node       bool
 	Large      bool // some batches are too large for the journal
-	Durability oncelog.Durability
 	Checkpoint time.Duration
 	Wrapper    string // a key of wrappers, or "" for the file system of the machine
 }
@@ -67,7 +65,7 @@ func runChild(text string) error {
 		close(commands)
 	}()
 	o := oncelog.Options{
-		FS: s.fileSystem(), JournalBytes: 8 << 20, CheckpointInterval: s.Checkpoint, Durability: s.Durability,
+		FS: s.fileSystem(), JournalBytes: 8 << 20, CheckpointInterval: s.Checkpoint,
 		Logger: slog.New(slog.NewTextHandler(os.Stdout, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	}
 	if !s.Node {
@@ -123,8 +121,6 @@ func (s setup) execute(ctx context.Context, store *oncelog.Store, command string
 	switch command {
 	case "read":
 		return s.read(ctx, store)
-	case "send":
-		return s.send(ctx, store)
 	case "chores":
 		return leaveChores(ctx, store)
 	case "reopen":

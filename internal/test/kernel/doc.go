@@ -19,6 +19,4 @@
 //     follows.
 //   - The file system runs full. The store restarts before and after space is freed.
 //   - The power is cut. A restart follows.
-//
-// TestSendFile_UnreadBytesStay leaves batches in a socket during such faults, and requires that they arrive unchanged.
 package kernel

@@ -28,7 +28,6 @@ type operator struct {
 	setup
 	next     int          // the number of the next transaction
 	required map[int]bool // the transactions that were acknowledged or seen
-	socket   *os.File     // the children inherit it; may be nil
 
 	child   *exec.Cmd // nil while none runs
 	input   io.WriteCloser
@@ -71,7 +70,6 @@ func (o *operator) launch() {
 	check(o.t, err)
 	child := exec.Command(self)
 	child.Env = append(os.Environ(), childVariable+"="+string(text))
-	child.ExtraFiles = []*os.File{o.socket}
 	child.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	o.input, err = child.StdinPipe()
 	check(o.t, err)

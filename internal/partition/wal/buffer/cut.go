@@ -16,7 +16,7 @@ func (b *Buffer) Cut(pos int64) {
 	b.writeMu.Lock()
 	defer b.writeMu.Unlock()
 	b.Skip()
-	b.syncedEnd.Store(min(b.syncedEnd.Load(), pos))
+	b.syncedEnd = min(b.syncedEnd, pos)
 	b.dropIf(func(c *Chunk) bool { return c.start >= pos })
 	for _, c := range b.chunks.load() {
 		if c.end() > pos {
@@ -30,8 +30,7 @@ func (b *Buffer) Cut(pos int64) {
 // The file stays open. Appender only, and no WriteBack may run.
 func (b *Buffer) Forget() {
 	b.Skip()
-	b.recent = 0
-	b.syncedEnd.Store(0)
+	b.recent, b.syncedEnd = 0, 0
 	b.dropIf(func(*Chunk) bool { return true })
 }
 

@@ -66,12 +66,9 @@ func (b *Buffer) WriteOnce(below int64) error {
 	}
 	b.writeMu.Lock()
 	defer b.writeMu.Unlock()
-	b.syncedEnd.Store(max(b.syncedEnd.Load(), below))
+	b.syncedEnd = max(b.syncedEnd, below)
 	return nil
 }
-
-// IsSynced reports whether WriteOnce has made the bytes below a position durable. It takes no lock, and b may be nil.
-func (b *Buffer) IsSynced(below int64) bool { return b != nil && below <= b.syncedEnd.Load() }
 
 // writeAndKeep writes what is below a position, and does not count it as written back.
 func (b *Buffer) writeAndKeep(below int64) error {
@@ -120,7 +117,7 @@ func (b *Buffer) write(list []*Chunk, below int64, syncFollows bool) (reached, w
 func (b *Buffer) unwritten(c *Chunk, below int64) (from, to int64) {
 	from = c.start + c.written.Load()
 	to = max(from, min(c.end(), below))
-	return max(from, min(b.syncedEnd.Load(), to)), to
+	return max(from, min(b.syncedEnd, to)), to
 }
 
 // writePiece writes the piece that was gathered, if there is one, and adds its size to *written. With starts set,

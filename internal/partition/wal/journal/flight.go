@@ -244,7 +244,6 @@ func (j *Journal) land(wait bool) bool {
 		j.sample(f.header.size, f.took, int(f.header.behind))
 		if j.HasFile() {
 			j.erasure.overwritten(j.current, &j.halves[j.current], f.header.pos+padded(f.header.size))
-			j.proofs.advance(&f.header, f.entries)
 		}
 		j.markDurable(f.entries, f.header.size, f.encoded)
 		if len(j.flights.list) == 0 && j.flights.unproven.Load() {

@@ -133,7 +133,6 @@ func (h *Handle) Leave() {
 	j := h.journal
 	j.lockIdle()
 	j.removeLocked(func(e *entry) bool { return e.handle != h })
-	j.proofs.forget(h)
 	j.queue.mu.Lock()
 	h.left = true
 	delete(j.members, h)

@@ -85,7 +85,6 @@ type Journal struct {
 	encoded  time.Duration // time for encoding the current run
 	portions portions
 	flights  flights
-	proofs   proofs
 	unwoken  *wakeList
 	// Where the next run goes. Invariant: a run lies within one half, which is not closed.
 	current  int // half

@@ -3,7 +3,6 @@ package journal
 import (
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
@@ -14,12 +13,10 @@ import (
 // portionLog is a member that can write its portions.
 type portionLog struct {
 	waitingLog
-	write  func() bool
-	proven atomic.Int64
+	write func() bool
 }
 
 func (l *portionLog) SyncRange(_, _ int64) bool { return l.write() }
-func (l *portionLog) Proven(next int64)         { l.proven.Store(next) }
 
 // TestPortions_WrittenInParallel lets each write wait for all others. One of them declines. The run
 // must have the batches in the order of publishing, with one reference for each written batch.
