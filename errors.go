@@ -212,6 +212,8 @@ func ClassOf(err error) Class {
 		return ClassFatal
 	case errors.Is(err, ErrAbortNeeded), errors.Is(err, ErrLockExpired) && !errors.Is(err, ErrOutcomeUnknown):
 		return ClassAbortable
+	case errors.Is(err, errTimedOut) && !errors.Is(err, ErrOutcomeUnknown): // even if that has ended a context
+		return ClassFatal
 	case errors.Is(err, ErrUnstable), errors.Is(err, ErrTooManyIDs), errors.Is(err, recentid.ErrUnknown):
 		return ClassRetriable
 	}

@@ -126,16 +126,16 @@ func (g *Groups) CommitTransactional(ctx context.Context, c TransactionalCommit)
 	return g.commitPositions(ctx, c, nil)
 }
 
-// commitPositions is CommitTransactional. p is the Producer of the transaction, or nil if it has none.
-func (g *Groups) commitPositions(ctx context.Context, c TransactionalCommit, p *Producer) error {
+// commitPositions is CommitTransactional. t is nil unless a Producer runs the transaction.
+func (g *Groups) commitPositions(ctx context.Context, c TransactionalCommit, t *Txn) error {
 	if err := offsets.CheckPositions(c.Offsets); err != nil {
 		return err
 	}
-	_, err := g.commitTransactional(ctx, c, p)
+	_, err := g.commitTransactional(ctx, c, t)
 	return err
 }
 
-func (g *Groups) commitTransactional(ctx context.Context, c TransactionalCommit, p *Producer) (done offsets.Published, err error) {
+func (g *Groups) commitTransactional(ctx context.Context, c TransactionalCommit, t *Txn) (done offsets.Published, err error) {
 	if err := offsets.CheckNamed(c.Group); err != nil {
 		return done, err
 	}
@@ -155,7 +155,7 @@ func (g *Groups) commitTransactional(ctx context.Context, c TransactionalCommit,
 			return done, err
 		}
 	}
-	guard, err := g.store.enlist(ctx, l, tp, c.Producer, batch.None, &AppendOptions{TransactionalID: c.TransactionalID, Verify: c.Verify, producer: p})
+	guard, err := g.store.enlist(ctx, l, tp, c.Producer, batch.None, &AppendOptions{TransactionalID: c.TransactionalID, Verify: c.Verify, txn: t})
 	if err != nil {
 		return done, err
 	}

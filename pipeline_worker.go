@@ -365,11 +365,11 @@ func (w *pipelineWorker) commit(awaits bool) error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("commit: %w", err)
-	case t.flight == nil:
+	case t.producer.flight == nil:
 	case awaits:
-		return w.await(t.flight)
+		return w.await(t.producer.flight)
 	default:
-		w.flights <- t.flight
+		w.flights <- t.producer.flight
 	}
 	return nil
 }

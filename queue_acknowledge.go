@@ -262,7 +262,7 @@ func (t *Txn) stageAccepted(ctx context.Context, listed bool) error {
 		}
 		p.touch()
 		state, l := first.share.StateLog()
-		guard, err := p.store.enlist(ctx, l, state, p.identity, batch.None, &AppendOptions{TransactionalID: p.o.TransactionalID, listed: listed, producer: p})
+		guard, err := p.store.enlist(ctx, l, state, p.identity, batch.None, &AppendOptions{TransactionalID: p.o.TransactionalID, listed: listed, txn: t})
 		if ClassOf(err) == ClassRetriable {
 			return first.queue.explain(err)
 		}

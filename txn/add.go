@@ -51,9 +51,9 @@ func (c *Coordinator) OffsetsPartition(group string) storage.TopicPartition {
 	return storage.TopicPartition{Topic: topic.ConsumerOffsets, Index: int32(PartitionOf(group, c.p.OffsetsPartitions()))}
 }
 
-// Enlist is Coordinator.Enlist for partitions whose logs the caller has.
-func (h *handle) Enlist(ctx context.Context, p batch.Producer, partitions []storage.TopicPartition, logs []*log.Log) error {
-	return h.add(ctx, p, &partitionList{partitions, logs}, true)
+// Enlist is Coordinator.Enlist for partitions whose logs the caller has. w is told of a timeout, unless it is nil.
+func (h *handle) Enlist(ctx context.Context, p batch.Producer, partitions []storage.TopicPartition, logs []*log.Log, w watcher) error {
+	return h.add(ctx, p, &partitionList{partitions, logs}, true, w)
 }
 
 // add adds partitions that must still be looked up.
@@ -65,11 +65,11 @@ func (c *Coordinator) add(ctx context.Context, id string, p batch.Producer, part
 		list.logs = append(list.logs, nil)
 	}
 	h := c.resolve(id)
-	return h.add(ctx, p, list, tv2)
+	return h.add(ctx, p, list, tv2, nil)
 }
 
 // add adds partitions to the transaction. It replaces the logs in the list that are nil or stale.
-func (h *handle) add(ctx context.Context, p batch.Producer, list *partitionList, tv2 bool) error {
+func (h *handle) add(ctx context.Context, p batch.Producer, list *partitionList, tv2 bool, w watcher) error {
 	c := h.c
 	if err := h.usable(ctx); err != nil {
 		return err
@@ -86,6 +86,9 @@ func (h *handle) add(ctx context.Context, p batch.Producer, list *partitionList,
 			another = s.pending == Ongoing
 			if err := d.decideAdd(s, p, list.names, tv2, c.now(), memory); err != nil || !d.log {
 				return err
+			}
+			if w != nil || s.State != Ongoing {
+				h.entry.watcher = w
 			}
 			if earlier := h.entry.memory; earlier != nil {
 				memory.keepLogs(earlier)

@@ -162,6 +162,7 @@ func (c *Coordinator) know(ctx context.Context, id string) error {
 // producer. It does not wait. It returns the position of the decision, without a log if
 // there was nothing to abort, or the transaction is prepared.
 func (c *Coordinator) fence(ctx context.Context, id string, why EventKind) (position, error) {
+	var w watcher
 	d, at, err := c.change(ctx, id, func(s subject) (decision, error) {
 		switch {
 		case s.Transaction == nil:
@@ -176,8 +177,12 @@ func (c *Coordinator) fence(ctx context.Context, id string, why EventKind) (posi
 		e := c.shard(id).entries[id] // change holds the lock.
 		e.hasTimedOut = why == EventTimedOut
 		e.fencedEpoch = s.client().Epoch
+		w = e.watcher
 		return decideFence(s, !c.o.TV1, c.now()), nil
 	})
+	if w != nil && why == EventTimedOut {
+		defer w.TimedOut()
+	}
 	if err != nil || !d.log {
 		return position{}, err
 	}

@@ -78,6 +78,9 @@ func (h *handle) current(ctx context.Context) error {
 		}
 		return nil
 	}
+	if p := &c.states[h.n]; c.serves(p.log.Load()) && p.isComplete() {
+		return nil
+	}
 	if err := c.read(ctx, h.n); err != nil {
 		return unavailable(id, err)
 	}
@@ -96,23 +99,23 @@ func unavailable(id string, err error) error {
 // read returns nil if the state of a partition of the transaction log is complete. It
 // reads the partition again if it was reopened. If nothing changed, read costs only a few
 // atomic loads.
-func (c *Coordinator) read(ctx context.Context, n int) (err error) {
+func (c *Coordinator) read(ctx context.Context, n int) error {
 	p := &c.states[n]
-	l := p.log.Load()
-	existed := l != nil // first, because another goroutine may create the partition meanwhile
-	if !c.serves(l) {
-		l, err = c.p.Partition(p.Partition)
-	}
+	existed := p.log.Load() != nil // first, because another goroutine may create the partition meanwhile
+	l, err := c.p.Partition(p.Partition)
 	switch {
 	case !existed && errors.Is(err, ErrPartitionGone):
 		return nil // no transaction was ever begun
 	case err != nil:
 		return err
-	case !p.unsure.Load() && !p.unread.Load() && p.log.Load() == l:
+	case p.isComplete() && p.log.Load() == l:
 		return nil
 	}
 	return c.reload(ctx, n)
 }
+
+// isComplete reports whether the state has all that p.log has.
+func (p *statePartition) isComplete() bool { return !p.unsure.Load() && !p.unread.Load() }
 
 // errNewer: records of a newer Kafka were skipped, so their ids are unknown here.
 var errNewer = errors.New("it has records of an unknown version; use a newer release to read them")

@@ -81,6 +81,7 @@ type entry struct {
 	// These two describe the last transaction that fence has aborted. They are not stored.
 	hasTimedOut bool
 	fencedEpoch int16
+	watcher     watcher // of the ongoing transaction; may be nil
 	// scheduled is the earliest deadline in Coordinator.deadlines; 0: none.
 	scheduled int64
 	// settled is closed when the change in progress ends; nil: no goroutine waits.
@@ -117,6 +118,9 @@ func (e *entry) subject() subject {
 func (e *entry) apply(t *Transaction, at int64) {
 	e.t = *t
 	e.at = at
+	if t.State != Ongoing {
+		e.watcher = nil
+	}
 	if e.left = nil; t.State.decided() {
 		e.left, e.reported = t.Partitions, false
 	}

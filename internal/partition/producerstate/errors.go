@@ -23,6 +23,9 @@ var (
 	// caller must give more of the log to Backfill, and check again.
 	ErrForgotten = errors.New("the batches before the snapshot are needed")
 
+	// ErrNotOwnTxn refuses a marker with Request.OnlyOwn. The coordinator then looks at the state of the producer.
+	ErrNotOwnTxn = errors.New("the marker would not end its own transaction")
+
 	// ErrInvalidProducerEpoch: the producer, or the marker of its
 	// transaction, is older than what the partition has seen.
 	ErrInvalidProducerEpoch = storage.ErrFenced
@@ -61,6 +64,3 @@ func (e *SnapshotError) Error() string {
 }
 
 func (e *SnapshotError) Unwrap() error { return ErrSnapshot }
-
-// ErrNotOwnTxn refuses a marker with Request.OnlyOwn. The coordinator then looks at the state of the producer.
-var ErrNotOwnTxn = errors.New("producerstate: the marker would not end its own transaction")

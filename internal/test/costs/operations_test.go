@@ -80,6 +80,7 @@ var operations = []operation{
 	}},
 
 	{name: "20 commits", run: commits},
+	{name: "20 commits of one keyed record", run: keyedCommits},
 	{name: "20 aborts", run: func(s *site) { s.repeat(20, func() { abort(&s.client) }) }},
 	{name: "20 calls of Store.Transact", run: func(s *site) {
 		store, ok := any(s.store).(interface {
@@ -239,6 +240,24 @@ func openAfterKill(s *site) {
 func idleMinute(s *site) { s.countWithMinutes(1, func() {}) }
 func appends(s *site)    { s.repeat(100, s.appendOne) }
 func commits(s *site)    { s.repeat(20, s.commit) }
+
+// keyedCommits uses a topic of 100 partitions, to all of which the producer has written before.
+func keyedCommits(s *site) {
+	const width = 100
+	check(s.store.CreateTopic(ctx, "keyed", oncelog.TopicConfig{Partitions: width}))
+	tx := s.begin()
+	for i := range int32(width) {
+		must(tx.SendTo(ctx, oncelog.TopicPartition{Topic: "keyed", Index: i}, message))
+	}
+	check(tx.Commit(ctx))
+	keyed := oncelog.Message{Key: []byte{0}, Value: message.Value}
+	s.repeat(20, func() {
+		keyed.Key[0]++
+		tx := s.begin()
+		must(tx.Send(ctx, "keyed", keyed))
+		check(tx.Commit(ctx))
+	})
+}
 
 func checkpoint(s *site) {
 	s.appendOne()

@@ -12,7 +12,7 @@ var triedLocks = map[[2]string]string{
 	{"", "l.mu"}:                             "the caller waits, assumes that the accumulator has records, or leaves it to the next flush",
 	{"", "p.gate"}:                           "the caller waits, or a goroutine does that for it",
 	{"", "r.gate"}:                           "the caller waits",
-	{"", "p.enlisting"}:                      "each append adds its own partition",
+	{"", "j.mu"}:                             "each append adds its own partition",
 	{"broker", "o.draining"}:                 "the write fails",
 	{"internal/basics/invariant", "mu"}:      "it only shows that the lock is held",
 	{"internal/partition/segment", "s.mu"}:   "the file stays in the ring",
