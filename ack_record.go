@@ -16,7 +16,7 @@ import (
 
 // Record waits as Wait does, and then reads the stored record, from the bucket if necessary. The caller owns it. For a
 // repeat of SendOnce it is the original, so you can refuse a request whose id was used for another one. Its headers
-// include the two that SendOnce adds.
+// include the two that SendOnce adds. Each call reads the record's whole batch.
 //
 // Record reads at ReadUncommitted, so no transaction holds it back. For a record of a transaction, it does not say
 // whether that has committed.

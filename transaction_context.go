@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
+	"maps"
 	"sync"
 	"time"
-	"unsafe"
-	"weak"
 
 	"github.com/oncelog/oncelog/txn"
 )
@@ -18,117 +16,167 @@ import (
 //
 // context.WithTimeout would end too early in two ways. A timeout counts only from the transaction's first write, and a
 // function may pass its context to work that goes on after the commit. It would also cost allocations and a timer, while
-// a txnContext is the Txn itself until a caller needs its channel.
+// a txnContext is the Txn itself, and borrows a childContext only if the function needs a channel.
 type txnContext Txn
 
 func (c *txnContext) Deadline() (time.Time, bool) { return c.parent.Deadline() }
-func (c *txnContext) Value(key any) any           { return c.parent.Value(key) }
 
 // String keeps package fmt from reading the fields of the transaction.
 func (c *txnContext) String() string { return "oncelog.Transact" }
 
-func (c *txnContext) Err() error {
-	if err := c.parent.Err(); err != nil {
-		c.ending().end(err)
+func (c *txnContext) Done() <-chan struct{} {
+	if c.child.Load() == nil {
+		c.producer.store.contexts.lend(c)
 	}
-	e := c.contextEnd.Load()
-	if e == nil || e.ended.Err() == nil {
+	if child := c.borrowed(); child != nil {
+		return child.Done()
+	}
+	return c.parent.Done()
+}
+
+func (c *txnContext) Err() error {
+	child := c.borrowed()
+	if child == nil {
+		return c.parent.Err()
+	}
+	if child.Err() == nil && c.parent.Err() == nil {
 		return nil
 	}
-	e.mu.Lock() // The channel must be closed before the error shows.
-	defer e.mu.Unlock()
-	return context.Cause(e.ended)
+	<-child.Done() // The end of the parent may still be on its way.
+	if errors.Is(context.Cause(child), errTimedOut) {
+		return context.DeadlineExceeded
+	}
+	return child.Err()
 }
 
-func (c *txnContext) Done() <-chan struct{} {
-	done := c.ending().channel(c.parent)
-	_ = c.Err() // It closes the channel at once if the parent has ended.
-	return done
+// Value has the parent's values. Package context also calls it to find the context that owns the channel.
+func (c *txnContext) Value(key any) any {
+	if child := c.borrowed(); child != nil && child.Value(key) == child.Context {
+		return child.Context
+	}
+	return c.parent.Value(key)
 }
 
-// AfterFunc lets package context derive a context from this one without a goroutine.
-func (c *txnContext) AfterFunc(f func()) (stop func() bool) {
-	done := c.Done()
-	return context.AfterFunc(c.ending().ended, func() {
-		<-done // This reference keeps the parent's end coming.
-		f()
-	})
+// borrowed returns the child, or nil if the context has never had one.
+func (c *txnContext) borrowed() *childContext {
+	if child := c.child.Load(); child != noChild {
+		return child
+	}
+	return nil
 }
 
 // TimedOut is called by the coordinator. It also prevents the commit, because the function may now return with its work
 // half done, and the coordinator's abort may have failed.
 func (c *txnContext) TimedOut() {
-	t := (*Txn)(c)
-	if !t.committed.Load() {
-		t.lose(t.producer.timeoutErr(txn.ErrProducerFenced))
-		c.ending().end(context.DeadlineExceeded)
-	}
+	cause := c.producer.timeoutErr(txn.ErrProducerFenced)
+	(*Txn)(c).lose(cause)
+	c.producer.store.contexts.end(c, cause)
 }
 
-// explain adds the transaction's timeout to an error of the function, if that has ended the context.
-func (c *txnContext) explain(err error) error {
-	if errors.Is(err, context.DeadlineExceeded) && c.Err() != nil && c.parent.Err() == nil {
-		return fmt.Errorf("%w: %w", c.producer.timeoutErr(txn.ErrProducerFenced), err)
+// run calls the function of Transact. If the timeout has made that fail, the error says so.
+func (c *txnContext) run(f func(context.Context, *Txn) error) error {
+	defer c.producer.store.contexts.takeBack(c)
+	err := f(c, (*Txn)(c))
+	if err == nil || c.parent.Err() != nil || c.Err() == nil {
+		return err
+	}
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+		return fmt.Errorf("%w: %w", context.Cause(c), err)
 	}
 	return err
 }
 
-// ending returns the contextEnd, which it creates if necessary.
-func (c *txnContext) ending() *contextEnd {
-	if c.contextEnd.Load() == nil {
-		e := new(contextEnd)
-		e.ended, e.cancel = context.WithCancelCause(context.Background())
-		c.contextEnd.CompareAndSwap(nil, e)
+// childContext ends with the context of a caller, or with the timeout of the transaction that has borrowed it.
+type childContext struct {
+	context.Context
+	cancel   context.CancelCauseFunc
+	borrower *txnContext // guarded by childContexts.mu; nil if there is none
+}
+
+// noChild is the child of a txnContext whose function has returned without one.
+var noChild = new(childContext)
+
+func newChildContext(c *txnContext) *childContext {
+	ctx, cancel := context.WithCancelCause(c.parent)
+	return &childContext{ctx, cancel, c}
+}
+
+// childContexts has the children of a store's transactions. A parent keeps each child until one of them ends, and the return
+// of a function ends neither. So the next transaction with that parent borrows the same child, or a parent that lives
+// long would collect them. The cost is that its timeout also reaches the work that earlier functions have left running.
+type childContexts struct {
+	mu      sync.Mutex
+	idle    map[<-chan struct{}][]*childContext // by the channel of their parent; no list is empty
+	sweepAt int                                 // the number of parents at which those that have ended are removed
+}
+
+// parentsMax bounds childContexts for a program that creates contexts and never ends them.
+const parentsMax = 1 << 16
+
+// lend gives a context a child, unless it has one or its function has returned.
+func (x *childContexts) lend(c *txnContext) {
+	key := c.parent.Done()
+	var child *childContext
+	x.mu.Lock()
+	if idle := x.idle[key]; len(idle) > 0 {
+		last := len(idle) - 1
+		child = idle[last]
+		child.borrower = c
+		x.idle[key] = idle[:last]
+		if last == 0 {
+			delete(x.idle, key)
+		}
 	}
-	return c.contextEnd.Load()
-}
-
-// contextEnd has the error and the channel of a txnContext.
-//
-// No call says that a txnContext is no longer used, and a parent that lives long must not collect one entry for each
-// transaction. So the entry lasts as long as the program can reach the channel, to which contextEnd refers only weakly.
-type contextEnd struct {
-	ended  context.Context // Its cause is the error.
-	cancel context.CancelCauseFunc
-
-	mu   sync.Mutex
-	done weak.Pointer[byte] // Package weak takes no channels, but a channel is a pointer.
-}
-
-// channel returns the result of Done.
-func (e *contextEnd) channel(parent context.Context) chan struct{} {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if done := e.channelLocked(); done != nil {
-		return done
+	x.mu.Unlock()
+	if child == nil {
+		child = newChildContext(c)
 	}
-	done := make(chan struct{})
-	address := *(**byte)(unsafe.Pointer(&done))
-	e.done = weak.Make(address)
-	if e.ended.Err() != nil {
-		close(done)
-	} else if parent.Done() != nil {
-		stop := context.AfterFunc(parent, func() { e.end(parent.Err()) })
-		runtime.AddCleanup(address, func(stop func() bool) { stop() }, stop)
+	if !c.child.CompareAndSwap(nil, child) {
+		x.keep(key, child)
 	}
-	return done
 }
 
-// channelLocked returns the channel, or nil if the program has none.
-func (e *contextEnd) channelLocked() chan struct{} {
-	address := e.done.Value()
-	return *(*chan struct{})(unsafe.Pointer(&address))
+// end ends a context with a cause, unless its function has returned.
+func (x *childContexts) end(c *txnContext, cause error) {
+	if c.child.Load() == nil { // A new child has no earlier users that it could disturb.
+		child := newChildContext(c)
+		child.cancel(cause)
+		c.child.CompareAndSwap(nil, child)
+	}
+	child := c.child.Load()
+	x.mu.Lock()
+	isOwn := child.borrower == c
+	if isOwn {
+		child.borrower = nil // It is not lent again.
+	}
+	x.mu.Unlock()
+	if isOwn {
+		child.cancel(cause)
+	}
 }
 
-// end ends the context with an error, unless it has ended.
-func (e *contextEnd) end(err error) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.ended.Err() != nil {
+// takeBack is called when the function of a context has returned.
+func (x *childContexts) takeBack(c *txnContext) {
+	if !c.child.CompareAndSwap(nil, noChild) {
+		x.keep(c.parent.Done(), c.child.Load())
+	}
+}
+
+// keep makes a child idle if its parent, which has the channel key, still keeps it.
+func (x *childContexts) keep(key <-chan struct{}, child *childContext) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	hasEnded := child.borrower == nil || child.Err() != nil
+	child.borrower = nil
+	if hasEnded || key == nil {
 		return
 	}
-	e.cancel(err)
-	if done := e.channelLocked(); done != nil {
-		close(done)
+	if len(x.idle) >= x.sweepAt {
+		maps.DeleteFunc(x.idle, func(_ <-chan struct{}, idle []*childContext) bool { return idle[0].Err() != nil })
+		if x.idle == nil || len(x.idle) >= parentsMax {
+			x.idle = map[<-chan struct{}][]*childContext{}
+		}
+		x.sweepAt = 2*len(x.idle) + 1
 	}
+	x.idle[key] = append(x.idle[key], child)
 }

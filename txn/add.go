@@ -51,7 +51,7 @@ func (c *Coordinator) OffsetsPartition(group string) storage.TopicPartition {
 	return storage.TopicPartition{Topic: topic.ConsumerOffsets, Index: int32(PartitionOf(group, c.p.OffsetsPartitions()))}
 }
 
-// Enlist is Coordinator.Enlist for partitions whose logs the caller has. w is told of a timeout, unless it is nil.
+// Enlist is Coordinator.Enlist for partitions whose logs the caller has. w is called after a timeout, unless it is nil.
 func (h *handle) Enlist(ctx context.Context, p batch.Producer, partitions []storage.TopicPartition, logs []*log.Log, w watcher) error {
 	return h.add(ctx, p, &partitionList{partitions, logs}, true, w)
 }

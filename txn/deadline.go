@@ -143,7 +143,7 @@ func (c *Coordinator) over(d deadline, lived int64) bool {
 	return true
 }
 
-// watcher is told that a transaction has timed out, after the attempt to abort it. It must not block.
+// watcher is called if a transaction has timed out, after the attempt to abort it. It must not block.
 type watcher = interface{ TimedOut() }
 
 // HasTimedOut reports whether the coordinator has aborted the transaction that an id had with this epoch because of

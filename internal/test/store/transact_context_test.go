@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"errors"
-	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -69,12 +68,11 @@ func TestTransact_ContextLastsWithoutTimeout(t *testing.T) {
 			return nil
 		}))
 		_ = b.Store.Transact(parent, func(ctx context.Context, tx *oncelog.Txn) error { // This timeout is not theirs.
-			appendIn(ctx, tx, "late")
+			must(tx.Send(ctx, "t", message("", "late")))
 			time.Sleep(time.Hour)
 			return nil
 		})
 		wantValues(t, b.Store, "slow")
-		runtime.GC()
 		select {
 		case <-done:
 			t.Error("the channel is closed before that of the caller")
@@ -95,33 +93,71 @@ func TestTransact_ContextLastsWithoutTimeout(t *testing.T) {
 // countingContext never ends, and counts the functions that wait for its end.
 type countingContext struct {
 	context.Context
-	done           chan struct{}
-	added, removed atomic.Int64
+	done    chan struct{}
+	waiting *atomic.Int64
 }
 
 func (c *countingContext) Done() <-chan struct{} { return c.done }
 
 func (c *countingContext) AfterFunc(func()) func() bool {
-	c.added.Add(1)
-	return func() bool { return c.removed.Add(1) > 0 }
+	c.waiting.Add(1)
+	return func() bool { return c.waiting.Add(-1) >= 0 }
 }
 
-func TestTransact_ContextLeavesItsParent(t *testing.T) {
+func TestTransact_LastingContextCollectsNothing(t *testing.T) {
 	const calls = 100
 	s := must(oncelog.Open("data", oncelog.Options{FS: oncelog.NewMemFS()}))
 	defer s.Close(t.Context())
-	parent := &countingContext{Context: context.Background(), done: make(chan struct{})}
-	for range calls {
-		must(0, s.Transact(parent, func(ctx context.Context, _ *oncelog.Txn) error {
+	done := make(chan struct{})
+	var waiting atomic.Int64
+	type key struct{}
+	for n := range calls {
+		values := context.WithValue(context.Background(), key{}, n)
+		request, end := context.WithCancel(values)
+		for _, ctx := range []context.Context{&countingContext{values, done, &waiting}, request} {
+			must(0, s.Transact(ctx, func(ctx context.Context, _ *oncelog.Txn) error {
+				derived, cancel := context.WithCancel(ctx)
+				defer cancel()
+				if got := derived.Value(key{}); got != n {
+					t.Errorf("call %d has the value of call %v", n, got)
+				}
+				return derived.Err()
+			}))
+		}
+		end()
+	}
+	if n := waiting.Load(); n != 1 {
+		t.Errorf("%d calls have left %d entries in their context", calls, n)
+	}
+}
+
+func TestTransact_TimeoutSparesConcurrentCalls(t *testing.T) {
+	withPipelineBed(t, oncelog.Options{}, 1, nil, func(t *testing.T, b pipelineBed) {
+		parent, end := context.WithCancel(t.Context())
+		defer end()
+		must(0, b.Transact(parent, func(ctx context.Context, _ *oncelog.Txn) error {
+			ctx.Done() // The next call borrows this channel.
+			return nil
+		}))
+		err := b.Transact(parent, func(ctx context.Context, _ *oncelog.Txn) error {
 			derived, cancel := context.WithCancel(ctx)
 			defer cancel()
-			return derived.Err()
-		}))
-	}
-	for end := time.Now().Add(time.Minute); parent.removed.Load() < parent.added.Load() && time.Now().Before(end); {
-		runtime.GC()
-	}
-	if added, removed := parent.added.Load(), parent.removed.Load(); added < calls || removed != added {
-		t.Errorf("%d of %d entries have left the parent", removed, added)
-	}
+			_ = b.Transact(parent, func(ctx context.Context, tx *oncelog.Txn) error {
+				appendIn(ctx, tx, "late")
+				<-ctx.Done()
+				return nil
+			})
+			if derived.Err() != nil {
+				t.Error("the timeout of another call has ended the context")
+			}
+			end()
+			if derived.Err() == nil {
+				t.Error("a derived context does not end together with that of the caller")
+			}
+			return ctx.Err()
+		})
+		if err != context.Canceled {
+			t.Errorf("Transact returns %v", err)
+		}
+	})
 }
