@@ -57,9 +57,9 @@ func (h *handle) claim(again bool) *completion {
 	k.again = again
 	k.durable = e.durable
 	k.all = e.partitions()
-	k.left.names = e.left
-	if len(e.left) == len(k.all.names) {
-		k.left.logs = k.all.logs
+	k.left = k.all
+	if e.left != nil {
+		k.left = partitionList{names: *e.left}
 	}
 	return k
 }
@@ -85,7 +85,7 @@ func (c *Coordinator) complete(ctx context.Context, k *completion, wait bool) (d
 	s.mu.Lock()
 	k.entry.completing = false
 	if p.log.Load() == k.log { // otherwise the entry may have another decision
-		k.entry.left = k.left.names
+		k.entry.left = new(k.left.names)
 	}
 	s.mu.Unlock()
 	return false, busy
@@ -160,7 +160,7 @@ func (c *Coordinator) mark(k *completion, i int, m *batch.Marker, wait bool) (po
 	}
 	if !k.again && k.t.firsts == nil && l.Failed() == nil { // A failed log may need no marker.
 		end, err := hook.EndOwnTransaction(c.background, l, k.marker, m, k.t.raised(), !wait)
-		if err != producerstate.ErrNotOwnTxn {
+		if err == nil || !errors.Is(err, producerstate.ErrNotOwnTxn) {
 			return position{l, end}, err
 		}
 	}

@@ -139,6 +139,9 @@ func decideVerify(s subject, id string, p batch.Producer, list []topic.Partition
 	if s.State.decided() {
 		return ErrConcurrent
 	}
+	if len(list) == 0 {
+		return nil
+	}
 	if absent := s.missing(list); len(absent) > 0 {
 		return &PartitionsError{TransactionalID: id, Partitions: absent}
 	}

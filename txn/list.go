@@ -47,7 +47,7 @@ func (e *entry) describe() Description {
 	d.LastCommitted = e.t.LastCommitted()
 	list := e.t.Partitions
 	if e.t.State.decided() {
-		list = e.left
+		list = e.unmarked()
 	}
 	d.Partitions = slices.Clone(list)
 	return d

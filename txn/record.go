@@ -126,6 +126,9 @@ func appendPartitions(dst []byte, t *Transaction) []byte {
 	if t.State == Empty {
 		return appendCount(dst, -1, t.V0)
 	}
+	if len(t.Partitions) == 0 {
+		return appendCount(dst, 0, t.V0)
+	}
 	topics := 0
 	for rest := t.Partitions; len(rest) > 0; rest = rest[inFirstTopic(rest):] {
 		topics++

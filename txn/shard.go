@@ -60,12 +60,6 @@ type entry struct {
 	// changing is set while a record is being written to the log. The pending state then
 	// belongs to that write, even if the log is read again meanwhile.
 	changing bool
-	// memory is the pooled list that has t.Partitions and their logs; nil: there is none. A goroutine
-	// that uses the partitions without the lock must have set the pending state or
-	// claimed the completion.
-	memory *partitionList
-	// left has the partitions of a decided transaction that have no marker yet.
-	left []topic.Partition
 	// completing is set while a goroutine completes the decided transaction. A second
 	// goroutine could otherwise write Complete for the next transaction.
 	completing  bool
@@ -82,6 +76,12 @@ type entry struct {
 	hasTimedOut bool
 	fencedEpoch int16
 	watcher     watcher // of the ongoing transaction; may be nil
+	// memory is the pooled list that has t.Partitions and their logs; nil: there is none. A goroutine
+	// that uses the partitions without the lock must have set the pending state or
+	// claimed the completion.
+	memory *partitionList
+	// left has the partitions of a decided transaction that have no marker after an attempt; nil: none was made.
+	left *[]topic.Partition
 	// scheduled is the earliest deadline in Coordinator.deadlines; 0: none.
 	scheduled int64
 	// settled is closed when the change in progress ends; nil: no goroutine waits.
@@ -104,6 +104,17 @@ func (e *entry) partitions() partitionList {
 	return partitionList{names: e.t.Partitions}
 }
 
+// unmarked returns the partitions of a decided transaction that have no marker yet.
+func (e *entry) unmarked() []topic.Partition {
+	switch {
+	case !e.t.State.decided():
+		return nil
+	case e.left != nil:
+		return *e.left
+	}
+	return e.t.Partitions
+}
+
 func (e *entry) subject() subject {
 	if e == nil || e.pending == Dead {
 		return subject{nil, pendingNone}
@@ -121,9 +132,8 @@ func (e *entry) apply(t *Transaction, at int64) {
 	if t.State != Ongoing {
 		e.watcher = nil
 	}
-	if e.left = nil; t.State.decided() {
-		e.left, e.reported = t.Partitions, false
-	}
+	e.left = nil
+	e.reported = false
 }
 
 // advance is apply for the record of a transition that this coordinator has just written.

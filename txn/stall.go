@@ -58,8 +58,8 @@ func (c *Coordinator) Stalled(after time.Duration) (n int, longest time.Duration
 	s := c.shard(id)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if e := s.entries[id]; e != nil && len(e.left) > 0 {
-		unmarked = e.left[0]
+	if e := s.entries[id]; e != nil && len(e.unmarked()) > 0 {
+		unmarked = e.unmarked()[0]
 	}
 	return n, longest, unmarked
 }

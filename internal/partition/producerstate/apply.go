@@ -77,9 +77,9 @@ func (t *Table) ApplyData(h *batch.Header, now int64) {
 	if h.IsTransactional() {
 		t.guards.remove(h.Producer.ID)
 		if !e.open() {
-			t.unlink(handle)
+			t.unlinkEntry(handle, e)
 			e.txnFirst = h.BaseOffset
-			t.link(handle)
+			t.linkEntry(handle, e)
 		}
 	}
 	if e.next != 0 { // otherwise it is the last of its list
@@ -108,10 +108,10 @@ func (t *Table) ApplyMarker(h *batch.Header, m *batch.Marker, now int64, complet
 			LastStable: t.lastStable(handle, h.BaseOffset),
 		}
 	}
-	t.unlink(handle)
+	t.unlinkEntry(handle, e)
 	e.txnFirst = batch.None
 	e.coordinatorEpoch = m.CoordinatorEpoch
 	e.time, e.seen = m.Timestamp, now
-	t.link(handle)
+	t.linkEntry(handle, e)
 	return ended
 }

@@ -27,8 +27,9 @@ func (t *Table) listOf(e *entry) *list {
 // link adds an entry to its list. Idle producers are in the order of their last use, and
 // ongoing transactions in the order of their first offsets. Batches arrive in the order
 // of offsets, so the place is at the end, except in damaged logs whose offsets decrease.
-func (t *Table) link(handle uint32) {
-	e := t.entries.at(handle)
+func (t *Table) link(handle uint32) { t.linkEntry(handle, t.entries.at(handle)) }
+
+func (t *Table) linkEntry(handle uint32, e *entry) {
 	l := t.listOf(e)
 	before := l.tail
 	if e.open() {
@@ -52,9 +53,10 @@ func (t *Table) link(handle uint32) {
 }
 
 // unlink removes an entry from its list.
-func (t *Table) unlink(handle uint32) {
+func (t *Table) unlink(handle uint32) { t.unlinkEntry(handle, t.entries.at(handle)) }
+
+func (t *Table) unlinkEntry(handle uint32, e *entry) {
 	t.checkLinks(handle)
-	e := t.entries.at(handle)
 	l := t.listOf(e)
 	if e.prev == 0 {
 		l.head = e.next
