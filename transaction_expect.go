@@ -100,7 +100,9 @@ func (p *Producer) awaitConflict(ctx context.Context) error {
 		return nil
 	}
 	if l, err := p.store.catalog.Partition(c.TopicPartition); err == nil {
-		_ = l.Wait(ctx, log.FrontierLastStable, c.end) // the next Send returns the error of a failed partition
+		// The log is shorter if its topic was created again, or if Reopen has dropped records.
+		end := min(c.end, l.Frontiers().LogEnd)
+		_ = l.Wait(ctx, log.FrontierLastStable, end) // the next Send returns the error of a failed partition
 	}
 	if err := ctx.Err(); err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -71,6 +72,7 @@ func (c *Coordinator) reopened(ctx context.Context, tp topic.Partition, lost boo
 		if !lost || int(tp.Index) >= len(c.states) {
 			return nil // the next request reads it
 		}
+		c.voidGuards()
 		c.states[tp.Index].lost.Store(true)
 		c.states[tp.Index].unread.Store(true)
 		return c.untilAlone(ctx, func() error {
@@ -86,6 +88,16 @@ func (c *Coordinator) reopened(ctx context.Context, tp topic.Partition, lost boo
 		}
 		return c.abortTorn(ctx, func(e *entry) bool { return e.t.has(tp) })
 	})
+}
+
+// voidGuards stops the first batches that are between the coordinator's answer and their append. The record that lists
+// their partition may be lost, so nothing would end a transaction that they begin after the sweep.
+func (c *Coordinator) voidGuards() {
+	for tp := range c.p.All() {
+		if l, err := c.p.Partition(tp); err == nil { // Otherwise it gets a new log, which has no guards.
+			hook.Log(l).VoidGuards()
+		}
+	}
 }
 
 // every selects all ids.

@@ -2,6 +2,7 @@ package txn
 
 import (
 	"bytes"
+	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"reflect"
@@ -157,6 +158,26 @@ func TestPartitionOf(t *testing.T) {
 	} {
 		if got := PartitionOf(c.id, 50); got != c.want {
 			t.Errorf("%q has partition %d, want %d", c.id, got, c.want)
+		}
+	}
+}
+
+// TestValue_ManyTags: the count of the tagged fields is a varint, which takes two bytes from 128 on.
+func TestValue_ManyTags(t *testing.T) {
+	empty := unhex(t, emptyHex)
+	at := len(empty) - 11 // of its count, which one field of ten bytes follows
+	for _, count := range []uint64{127, 128, 300} {
+		want := binary.AppendUvarint(bytes.Clone(empty[:at]), count)
+		want = append(want, empty[at+1:]...)
+		for i := range count - 1 {
+			want = append(binary.AppendUvarint(want, 100+i), 1, byte(i))
+		}
+		x, err := ReadValue(want)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := AppendValue(nil, &x); !bytes.Equal(got, want) {
+			t.Errorf("%d fields: got %x, want %x", count, got, want)
 		}
 	}
 }

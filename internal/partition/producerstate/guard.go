@@ -88,6 +88,15 @@ func (t *Table) Verify(p batch.Producer, baseSequence int32, tv2 bool, now int64
 	return v.guard, true
 }
 
+// VoidGuards makes all guards invalid that Verify has returned.
+func (t *Table) VoidGuards() {
+	v := &t.guards
+	v.remove(v.last.id)
+	for v.oldest != 0 {
+		v.removeListed(v.all.at(v.oldest).id)
+	}
+}
+
 // find returns the verification of a producer id, or nil if there is none. It is valid
 // until the next add or remove.
 func (v *verifications) find(id int64) *verification {

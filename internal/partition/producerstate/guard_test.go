@@ -30,6 +30,20 @@ func TestGuardsAreUniqueOverTables(t *testing.T) {
 	}
 }
 
+func TestVoidGuards(t *testing.T) {
+	table := New(Options{})
+	var guards [3]Guard
+	for id := range guards {
+		guards[id], _ = table.Verify(batch.Producer{ID: int64(id)}, 0, true, 0)
+	}
+	table.VoidGuards()
+	for id, g := range guards {
+		if _, err := table.Check(&Request{Header: dataBatch(0, batch.Producer{ID: int64(id)}, 0, 1, true), Guard: g}); err == nil {
+			t.Errorf("the guard of producer %d holds", id)
+		}
+	}
+}
+
 func TestGuardIsReused(t *testing.T) {
 	table := New(Options{})
 	p := batch.Producer{ID: 1, Epoch: 3}
