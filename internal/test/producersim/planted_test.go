@@ -27,3 +27,14 @@ func TestPlanted_SendOnce(t *testing.T) {
 		}}
 	})
 }
+
+// TestPlanted_Transactions does the same for the histories of transactions.
+func TestPlanted_Transactions(t *testing.T) {
+	runner.FindBugs(t, plant.StaleLookups, func(*testing.T, plant.Bug) rig.Search {
+		seed := uint64(txnRemainder)
+		return rig.Search{Histories: 2000, Seed: func() uint64 {
+			seed += onceShare
+			return seed
+		}}
+	})
+}
