@@ -44,3 +44,11 @@ func (f *firstBatches) keep(buffer *bufpool.Buffer) {
 		bufpool.Put(buffer)
 	}
 }
+
+// release gives the buffers back to the pool, for the next producer.
+func (f *firstBatches) release() {
+	for _, buffer := range f.buffers {
+		bufpool.Put(buffer)
+	}
+	f.buffers = nil
+}
