@@ -25,6 +25,7 @@ type clockFile struct {
 	report    func(Event)
 
 	spanSaved int64 // the value of Clock.Since that the file has
+	spanTried int64 // the same for the last attempt to write it
 	savedAt   int64 // when the file was written, in ms
 }
 
@@ -89,9 +90,14 @@ func (f *clockFile) close() {
 }
 
 // saveAfterGap writes ClockFile if there was a gap since it was written: otherwise the
-// gap would not be known after a crash.
+// gap would not be known after a crash, and the next run could take the times of this one for old. So each
+// call repeats a write that has failed.
 func (f *clockFile) saveAfterGap() {
-	if f.clock.Since() != f.spanSaved {
+	switch f.clock.Since() {
+	case f.spanSaved:
+	case f.spanTried:
+		_ = f.write() // save has reported the failure.
+	default:
 		f.save()
 	}
 }
@@ -113,13 +119,19 @@ func (c *Catalog) SaveClockGap(ctx context.Context) error {
 
 // save writes ClockFile. A failure is reported as an event and otherwise ignored.
 func (f *clockFile) save() {
-	f.spanSaved, f.savedAt = f.clock.Since(), f.clock.Now()
-	path := filepath.Join(f.dir, ClockFile)
+	if err := f.write(); err != nil {
+		f.report(Event{Kind: storage.EventMaintenanceFailed, File: filepath.Join(f.dir, ClockFile), Err: err})
+	}
+}
+
+func (f *clockFile) write() error {
+	f.spanTried, f.savedAt = f.clock.Since(), f.clock.Now()
 	b, err := datadir.EncodeClock(f.clock.Spans())
 	if err == nil {
-		err = vfs.Replace(f.fs, path, b)
+		err = vfs.Replace(f.fs, filepath.Join(f.dir, ClockFile), b)
 	}
-	if err != nil {
-		f.report(Event{Kind: storage.EventMaintenanceFailed, File: path, Err: err})
+	if err == nil {
+		f.spanSaved = f.spanTried
 	}
+	return err
 }

@@ -1,18 +1,33 @@
 package sim
 
-import "time"
+import (
+	"path/filepath"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/store/catalog"
+)
 
 // clockSteps records the steps of the wall clock between lives.
 type clockSteps struct {
 	back  int64 // the sum of the backward steps, as a positive number
 	count int   // so far
 	sum   int64 // ms
+
+	mayBeUnsaved bool // the store has gone on after it had failed to save a step
+}
+
+// noteClockFailure ends the steps of a history once the store may lack one. It could not date the records of that life
+// after a further step, and does not promise to.
+func (h *history) noteClockFailure(e catalog.Event) {
+	if filepath.Base(e.File) == catalog.ClockFile && h.clockSteps.count > 0 && !h.dead() {
+		h.clockSteps.mayBeUnsaved = true
+	}
 }
 
 // stepClock sometimes sets the clock between two lives, as on a machine that was off for long
 // or lost its clock.
 func (h *history) stepClock() {
-	if !h.chance(0.2) {
+	if !h.chance(0.2) || h.clockSteps.mayBeUnsaved {
 		return
 	}
 	const day = 24 * time.Hour

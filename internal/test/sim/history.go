@@ -136,7 +136,7 @@ func newHistory(seed uint64, keep bool) *history {
 func (h *history) use(s setup) {
 	h.setup, h.topics, h.bare = s, nil, s.bare
 	h.disk.Mem.SetTuning(vfs.Tuning{PortionBytes: s.shareBytes, Overlap: s.overlaps, CutBytes: s.cutBytes})
-	h.open = storeOpener(s)
+	h.open = storeOpener(s, h.noteClockFailure)
 	if s.bare {
 		h.openBare()
 	}

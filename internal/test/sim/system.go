@@ -52,11 +52,11 @@ type store struct{ c *catalog.Catalog }
 
 // storeOpener opens stores whose appends are written directly into the segments, or go through
 // the journal and the write buffer.
-func storeOpener(s setup) opener {
+func storeOpener(s setup, events func(catalog.Event)) opener {
 	return func(fsys vfs.FS, now func() time.Time) (system, error) {
 		c, err := catalog.Open(catalog.Options{
 			Dir: dir, Log: log.Options{FS: fsys, Now: now, Files: segment.NewFiles(3, 2).WithWindows(windows), Replicated: s.replicated}, Manual: true,
-			Direct: s.direct, MemoryBytes: s.memory, JournalBytes: s.journal, TailBytes: s.tail, Compaction: s.cleaner,
+			Direct: s.direct, MemoryBytes: s.memory, JournalBytes: s.journal, TailBytes: s.tail, Compaction: s.cleaner, Events: events,
 		})
 		if err != nil {
 			return nil, err
