@@ -109,10 +109,21 @@ func (t *trial) play(step object) any {
 	if got.Value != nil {
 		t.compare(step, got)
 	}
+	t.awaitOurMarkers(step)
 	if t.counts && want.Value != nil {
 		t.run.coverage.count(want)
 	}
 	return want.Value
+}
+
+// awaitOurMarkers waits until all connections to oncelog see the markers of a step. Like Kafka, oncelog answers once the
+// decision is durable, but it describes a transaction only when its markers are visible.
+func (t *trial) awaitOurMarkers(step object) {
+	isEnd := step["send"] == "EndTxn" || step["send"] == "InitProducerID"
+	if isEnd && !t.ended {
+		_, err := t.ours.Ask(&kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{t.ours.Text("$txn"), t.ours.Text("$txn2")}})
+		t.fail(err)
+	}
 }
 
 // normal returns a copy of a step with the types that a parsed recording has.
