@@ -10,7 +10,7 @@ import (
 	"github.com/oncelog/oncelog/internal/measure/mainfigure"
 )
 
-// scripted returns a side whose rounds take a second, and have the values in turn.
+// scripted returns a side whose rounds take a second, and have these values in order.
 func scripted(name string, values []float64) namedSide {
 	n := 0
 	return namedSide{name: name, metric: unitWritten, side: &figure{measure: func(context.Context) (float64, error) {
