@@ -5,12 +5,13 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/oncelog/oncelog/internal/basics/mounts"
 )
 
 // Machine describes the machine on which figures were measured. Fields that cannot be
@@ -60,7 +61,7 @@ func ThisMachine(ctx context.Context, w *Workspace) (Machine, error) {
 	var s unix.Stat_t
 	if absolute, err := filepath.Abs(w.dir); err == nil && unix.Stat(absolute, &s) == nil {
 		id := uint64(s.Dev)
-		m.describeDevice(readText("/proc/self/mountinfo"), absolute, unix.Major(id), unix.Minor(id))
+		m.describeDevice(absolute, unix.Major(id), unix.Minor(id))
 	}
 	return m, m.measureFlush(ctx, w)
 }
@@ -127,41 +128,14 @@ func field(text, name string) int64 {
 	return 0
 }
 
-// mount is a line of /proc/self/mountinfo.
-type mount struct {
-	point, kind, source, options string
-}
-
-// mountOf returns the mount that contains a path: the one with the longest mount point,
-// and the last of several.
-func mountOf(text, path string) (found mount) {
-	for line := range strings.Lines(text) {
-		fields := strings.Fields(line)
-		split := slices.Index(fields, "-")
-		if split < 6 || len(fields) < split+3 {
-			continue
-		}
-		point := unescapeMount(fields[4])
-		inside := path == point || strings.HasPrefix(path, strings.TrimSuffix(point, "/")+"/")
-		if !inside || len(point) < len(found.point) {
-			continue
-		}
-		found = mount{point: point, options: fields[5], kind: fields[split+1], source: unescapeMount(fields[split+2])}
-	}
-	return found
-}
-
-// unescapeMount decodes the octal escapes of mountinfo.
-func unescapeMount(s string) string {
-	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(s)
-}
-
-func (m *Machine) describeDevice(mounts, path string, major, minor uint32) {
+func (m *Machine) describeDevice(path string, major, minor uint32) {
 	if real, err := filepath.EvalSymlinks(path); err == nil {
 		path = real
 	}
-	on := mountOf(mounts, path)
-	m.FileSystem, m.Mount, m.Device = on.kind, on.options, filepath.Base(on.source)
+	if all, err := mounts.Read(os.DirFS("/")); err == nil {
+		on := mounts.Containing(all, path)
+		m.FileSystem, m.Mount, m.Device = on.Kind, on.Options, filepath.Base(on.Source)
+	}
 	dir, err := filepath.EvalSymlinks(deviceLink(major, minor))
 	if err != nil {
 		return // the file system has no block device

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/oncelog/oncelog/internal/basics/mounts"
 )
 
 // Group is the group that accounts for the memory of this process. Its paths are relative to the root directory.
@@ -26,19 +28,19 @@ func Find(root fs.FS) (Group, error) {
 	if err != nil {
 		return Group{}, err
 	}
-	mounts, err := fs.ReadFile(root, "proc/self/mountinfo")
+	all, err := mounts.Read(root)
 	if err != nil {
 		return Group{}, err
 	}
 	name, v2 := memoryGroup(string(groups))
 	err = fs.ErrNotExist
-	for line := range strings.Lines(string(mounts)) {
-		top, mount, ok := parseMount(line, v2)
-		if !ok || name == "" {
+	for _, m := range all {
+		if !accountsMemory(m, v2) || name == "" {
 			continue
 		}
+		mount := path.Clean(strings.TrimPrefix(m.Point, "/"))
 		err = fmt.Errorf("the control group %s is not visible in /%s", name, mount)
-		below, inside := strings.CutPrefix(name+"/", strings.TrimSuffix(top, "/")+"/")
+		below, inside := strings.CutPrefix(name+"/", strings.TrimSuffix(m.Root, "/")+"/")
 		if !inside || strings.HasPrefix(below, "../") {
 			continue
 		}
@@ -67,18 +69,12 @@ func memoryGroup(text string) (name string, v2 bool) {
 
 func hasMemory(list string) bool { return slices.Contains(strings.Split(list, ","), "memory") }
 
-var unescape = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
-
-// parseMount returns which group a line of /proc/self/mountinfo mounts, and where. It reports false for other
-// file systems.
-func parseMount(line string, v2 bool) (group, dir string, ok bool) {
-	before, after, _ := strings.Cut(line, " - ")
-	place, kind := strings.Fields(before), strings.Fields(after)
-	if len(place) < 5 || len(kind) < 2 {
-		return "", "", false
+// accountsMemory reports whether a mount has the control groups for memory, in a version.
+func accountsMemory(m mounts.Mount, v2 bool) bool {
+	if v2 {
+		return m.Kind == "cgroup2"
 	}
-	ok = v2 && kind[0] == "cgroup2" || !v2 && kind[0] == "cgroup" && hasMemory(kind[len(kind)-1])
-	return unescape.Replace(place[3]), path.Clean(strings.TrimPrefix(unescape.Replace(place[4]), "/")), ok
+	return m.Kind == "cgroup" && hasMemory(m.SuperOptions)
 }
 
 // unlimited is a size from which on a value means no limit. Version 1 shows the largest multiple of its page size.

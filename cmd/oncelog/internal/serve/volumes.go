@@ -4,16 +4,10 @@ import (
 	"io/fs"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
-)
 
-// mount is a line of /proc/self/mountinfo. Its paths keep the escapes of that file.
-type mount struct {
-	source string // the mounted directory, from the root of its file system
-	point  string
-	kind   string // of the file system
-}
+	"github.com/oncelog/oncelog/internal/basics/mounts"
+)
 
 // temporaryVolumes matches the directories that a runtime creates for one container or pod. They lie on the host's
 // disk, so only their names distinguish them from the volumes that stay. The beginning of a name depends on the host.
@@ -51,49 +45,29 @@ func (s *serving) checkVolumes(root fs.FS) {
 	if s.memory || err != nil { // run reports the error.
 		return
 	}
-	mounts := readMounts(root)
-	own := mountOf(mounts, resolved(dir))
-	if own.isTemporary() {
+	all, err := mounts.Read(root)
+	if err != nil { // Only Linux lists its mounts.
+		return
+	}
+	own := mounts.Containing(all, resolved(dir))
+	if isTemporary(own) {
 		s.volatile = temporaryName
 		s.warn("the data directory is lost with the container, because it lies on %s; "+
 			"to keep the data, move it to a named volume, a bind mount or a persistent volume", temporaryName)
 	}
-	isLasting := !own.isTemporary() && own.kind != "overlay" && own.kind != "tmpfs"
-	if isLasting && (!s.isDefaultDir || kafkaVolumes[own.point] != "") {
+	isLasting := !isTemporary(own) && own.Kind != "overlay" && own.Kind != "tmpfs"
+	if isLasting && (!s.isDefaultDir || kafkaVolumes[own.Point] != "") {
 		return
 	}
-	for _, m := range mounts {
-		if logDir := kafkaVolumes[m.point]; logDir != "" && m != own && !m.isTemporary() {
-			s.warn("the volume at %s is not used, and the data is in %s. To use the volume, set KAFKA_LOG_DIRS=%s", m.point, s.dir, logDir)
+	for _, m := range all {
+		if logDir := kafkaVolumes[m.Point]; logDir != "" && m != own && !isTemporary(m) {
+			s.warn("the volume at %s is not used, and the data is in %s. To use the volume, set KAFKA_LOG_DIRS=%s", m.Point, s.dir, logDir)
 			return
 		}
 	}
 }
 
-func (m mount) isTemporary() bool { return temporaryVolumes.MatchString(m.source) }
-
-// readMounts returns the mounts of the process, or none if the system does not list them.
-func readMounts(root fs.FS) (mounts []mount) {
-	text, _ := fs.ReadFile(root, "proc/self/mountinfo")
-	for line := range strings.Lines(string(text)) {
-		fields := strings.Fields(line)
-		if dash := slices.Index(fields, "-"); dash >= 6 && dash+1 < len(fields) {
-			mounts = append(mounts, mount{source: fields[3], point: fields[4], kind: fields[dash+1]})
-		}
-	}
-	return mounts
-}
-
-// mountOf returns the mount that contains an absolute path: the one with the longest mount point, and the last of several.
-func mountOf(mounts []mount, path string) (found mount) {
-	path = strings.ReplaceAll(path, " ", `\040`) + "/"
-	for _, m := range mounts {
-		if len(m.point) >= len(found.point) && strings.HasPrefix(path, strings.TrimSuffix(m.point, "/")+"/") {
-			found = m
-		}
-	}
-	return found
-}
+func isTemporary(m mounts.Mount) bool { return temporaryVolumes.MatchString(m.Root) }
 
 // resolved follows the symbolic links in an absolute path, whose end need not exist yet.
 func resolved(path string) string {
