@@ -17,6 +17,7 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/fetchsession"
 	"github.com/oncelog/oncelog/broker/internal/memory"
 	"github.com/oncelog/oncelog/broker/internal/weight"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 )
 
 // budget is the memory of one request, in bytes.
@@ -47,9 +48,9 @@ func (b *budget) Take(bytes int) error {
 }
 
 // takeWithin is Take with a limit on the wait, after which it returns context.DeadlineExceeded.
-func (b *budget) takeWithin(bytes int, wait time.Duration) error {
+func (b *budget) takeWithin(bytes int, limit time.Duration) error {
 	if !b.tryTake(bytes) {
-		ctx, cancel := context.WithTimeout(b.ctx, wait)
+		ctx, cancel := context.WithTimeout(b.ctx, limit)
 		defer cancel()
 		if err := b.claim.Take(ctx, bytes); err != nil {
 			return err
@@ -248,7 +249,7 @@ func (c *conn) rest(r *role, d time.Duration) {
 	c.closeAfter(c.finishWriting())
 	ctx, cancel := r.untilStop(c.ctx)
 	defer cancel()
-	sleep(ctx, d)
+	_ = wait.Sleep(ctx, d)
 }
 
 // Times of reclaim.
@@ -265,7 +266,7 @@ const (
 func (b *Broker) reclaim() {
 	for b.stopping.Err() == nil {
 		b.reclaimOnce(time.Now(), b.account.Waited())
-		sleep(b.stopping, reclaimPause)
+		_ = wait.Sleep(b.stopping, reclaimPause)
 	}
 }
 

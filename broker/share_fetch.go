@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/broker/internal/sharesession"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/share"
 )
 
@@ -35,10 +36,10 @@ func shareFetch(c *call, req *kmsg.ShareFetchRequest) reply {
 	}
 	f := &shareFetching{call: c, req: req, acls: c.acls.Version(), budget: readBudget{request: &c.memory}}
 	if err := f.joinSession(); err == sharesession.ErrLimit {
-		resp, wait := errorResponse(req, err), milliseconds(req.MaxWaitMillis)
+		resp, delay := errorResponse(req, err), milliseconds(req.MaxWaitMillis)
 		return later(func(context.Context) kmsg.Response { // as in Kafka, so that the client does not ask all the time
 			c.memory.claim.Close()
-			sleep(c.conn.beginWait(c.role), wait)
+			_ = wait.Sleep(c.conn.beginWait(c.role), delay)
 			return resp
 		})
 	} else if err != nil {
@@ -300,7 +301,7 @@ func (f *shareFetching) await(ctx context.Context) {
 		if !f.call.pause(waitingSharePartBytes*(len(f.parts)+len(f.acknowledged)), f.req.MaxWaitMillis) {
 			last = true
 		} else if f.tooFew { // a watch would signal at once, for the records that were too few
-			sleep(ctx, min(max(milliseconds(f.req.MaxWaitMillis)/10, time.Millisecond), time.Until(f.deadline)))
+			_ = wait.Sleep(ctx, min(max(milliseconds(f.req.MaxWaitMillis)/10, time.Millisecond), time.Until(f.deadline)))
 			last = !time.Now().Before(f.deadline)
 		} else {
 			last = f.awaitChange(ctx, timer.C)
@@ -388,16 +389,6 @@ func (t *shareTotal) add(p *sharePart) {
 	}
 	if t.bytes += len(p.records); p.err != nil {
 		t.failed++
-	}
-}
-
-// sleep returns after a time, or when ctx ends.
-func sleep(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
 	}
 }
 

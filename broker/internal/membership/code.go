@@ -21,7 +21,6 @@ const (
 	MemberIDRequired         Code = 79
 	GroupMaxSizeReached      Code = 81
 	FencedInstanceID         Code = 82
-	GroupSubscribedToTopic   Code = 86
 	FencedMemberEpoch        Code = 110
 	UnreleasedInstanceID     Code = 111
 	UnsupportedAssignor      Code = 112

@@ -44,6 +44,7 @@ type Node struct {
 	received atomic.Int64              // bytes that have arrived in copies
 	closeErr error                     // set before done is closed
 
+	info      []byte          // a copy of Options.Info
 	syncTimes latency.Average // of the Raft log and the node file
 
 	mu sync.Mutex // leaf
@@ -51,9 +52,8 @@ type Node struct {
 	progress    progress
 	holding     holding
 	entryRepair entryRepair
-	opening     *opening // nil: the store is not open
-	nextRead    *read    // for which the loop has not asked yet
-	info        []byte
+	opening     *opening    // nil: the store is not open
+	nextRead    *read       // for which the loop has not asked yet
 	moved       wait.Signal // progress, holding or the users of an opening have changed
 	changed     wait.Signal // see Changed
 }
@@ -194,18 +194,6 @@ func (n *Node) Changed() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.changed.Next()
-}
-
-// SetInfo replaces Options.Info. Errors: oncelog.ErrInvalidOptions.
-func (n *Node) SetInfo(info []byte) error {
-	if err := checkInfo(info); err != nil {
-		return err
-	}
-	n.mu.Lock()
-	n.info = slices.Clone(info)
-	n.mu.Unlock()
-	n.inbox.post((*loop).touch)
-	return nil
 }
 
 func (n *Node) announce() {

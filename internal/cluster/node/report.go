@@ -132,9 +132,7 @@ func (l *loop) newGreeting(h holding) *protocol.Greeting {
 	g.Written = l.pace.written.Load()
 	g.SlowCopy = l.gain.losing
 	g.Patience = l.commitWait.patience
-	l.mu.Lock()
 	g.Info = l.info
-	l.mu.Unlock()
 	if g.State == StateFollower && l.isLagging(h) { // the leader then names it to no client, and hands it no lead
 		g.State = StateOpening
 	}

@@ -23,7 +23,6 @@ type State = protocol.State
 
 // The states.
 const (
-	StateUnknown  = protocol.StateUnknown
 	StateWaiting  = protocol.StateWaiting
 	StateCopying  = protocol.StateCopying
 	StateOpening  = protocol.StateOpening

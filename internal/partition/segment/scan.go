@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/bufpool"
@@ -12,10 +11,6 @@ import (
 
 // scanBytes is the size of the reads of a Scanner.
 const scanBytes = bufpool.BlockBytes
-
-// BatchBytesMax limits the memory for one batch, whose length is part of the input. A
-// segment file cannot be larger.
-const BatchBytesMax = math.MaxInt32
 
 // TornError reports that there is no complete batch at a position. It is a torn tail,
 // zeros, or damage, which depends on the bytes that were synced.

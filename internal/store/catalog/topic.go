@@ -22,11 +22,10 @@ const (
 // TopicConfig is the configuration of a topic, as the manifest stores it.
 type TopicConfig = datadir.TopicConfig
 
-// Limits and texts of a TopicConfig.
+// Limits of a TopicConfig.
 const (
 	PartitionsMax   = datadir.PartitionsMax
 	SegmentBytesMin = datadir.SegmentBytesMin
-	SettingsPrefix  = datadir.SettingsPrefix
 )
 
 // validate is TopicConfig.Validate, with the store's value for a SegmentBytes of 0.

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -27,7 +28,7 @@ import (
 // so a downgrade leaves no stale goal. Renamed partitions without a rollback point are leftovers.
 
 const (
-	goalFile = "oncelog.goal"
+	goalFile = layout.Goal
 	goalHead = "oncelog goal 1"
 )
 

@@ -13,7 +13,7 @@ const recordVersion = 1
 
 // record is the JSON in TopicConfig.Settings.
 type record struct {
-	Version int `json:"oncelog"` // first: see catalog.SettingsPrefix
+	Version int `json:"oncelog"` // first: see datadir.SettingsPrefix
 	Settings
 	// Inherited has the values in the fields that are neither set nor Kafka's defaults. They only
 	// serve to notice that a program has changed a field.
