@@ -15,9 +15,8 @@ import (
 func TestPlanted(t *testing.T) {
 	plant.Set(plant.HandOverLost)
 	defer plant.Set(plant.None)
-	*limit = 5 * time.Second
 	begun := time.Now()
-	err := newRun(vfs.NewMem(), "data").until(time.Minute)
+	err := newRun(vfs.NewMem(), "data").until(8 * time.Minute) // It usually takes about a minute.
 	if err == nil || !strings.Contains(err.Error(), "makes no progress") {
 		t.Fatalf("not found: %v", err)
 	}

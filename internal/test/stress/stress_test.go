@@ -209,6 +209,9 @@ func (r *run) open(maintenance time.Duration) *oncelog.Store {
 	if rand.IntN(4) == 0 { // Large batches go through the write buffer only if it is large too.
 		o.MemoryBytes, o.JournalBytes = 16<<20, 16<<20
 	}
+	if rand.IntN(2) == 0 { // Each round of timed checkpoints flushes the journal, which hides a lost wake-up.
+		o.CheckpointInterval = time.Hour
+	}
 	store, err := oncelog.Open(r.dir, o)
 	if err != nil {
 		r.fail(fmt.Errorf("open: %w", err))
