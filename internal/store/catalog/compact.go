@@ -190,7 +190,8 @@ func (c *Catalog) Compact(ctx context.Context, tp topic.Partition, r cleaner.Req
 	default:
 		open, cancel := c.untilClose(ctx)
 		defer cancel()
-		if res, err = c.cleaner.Compact(open, t, r); errors.Is(err, context.Canceled) && ctx.Err() == nil {
+		res, err = c.cleaner.Compact(open, t, r)
+		if errors.Is(err, context.Canceled) && !errors.Is(ctx.Err(), context.Canceled) { // ctx may have timed out since Close.
 			err = log.ErrClosed
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -132,6 +133,47 @@ func TestCompact_BandwidthAndClose(t *testing.T) {
 			t.Fatalf("%v; files:%s", r.events, describe(t, r.mem))
 		}
 	})
+}
+
+// lateDeadline is a context whose deadline passes only after its children have ended for another reason.
+type lateDeadline struct {
+	context.Context
+	hasPassed atomic.Bool
+}
+
+func (c *lateDeadline) Err() error {
+	if c.hasPassed.Load() {
+		return context.DeadlineExceeded
+	}
+	return nil
+}
+
+// Close begins during each sync of a cleaning once.
+func TestCompact_CloseBeforeDeadline(t *testing.T) {
+	for chosen := int64(1); ; chosen++ {
+		ctx := &lateDeadline{Context: context.Background()}
+		var syncsLeft atomic.Int64
+		r := newRig(t, oncelog.TopicConfig{}, func(r *rig) {
+			r.options.FS = faultfs.New(r.mem, faultfs.Plan{Hook: func(op faultfs.Op) error {
+				if op.Kind == faultfs.Sync && syncsLeft.Add(-1) == 0 {
+					go func() { _ = r.Close(context.Background()) }()
+					time.Sleep(20 * time.Millisecond)
+					ctx.hasPassed.Store(true)
+				}
+				return nil
+			}})
+		})
+		r.write(plain, "a=1", "a=2")
+		syncsLeft.Store(chosen)
+		_, err := r.Compact(ctx, tp, oncelog.CompactOptions{Active: true})
+		if syncsLeft.Swap(0) > 0 {
+			must(t, err)
+			return
+		}
+		if err != nil && !errors.Is(err, oncelog.ErrClosed) {
+			t.Errorf("sync %d: %v", chosen, err)
+		}
+	}
 }
 
 // TestCompact_SmallWritesBesideFlushes: whichever way appends take to the device.
