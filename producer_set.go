@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/oncelog/oncelog/txn"
@@ -28,11 +29,22 @@ type setMember struct {
 	producer *Producer // nil: a new one is needed
 }
 
+// claimedIDs has the transactional ids that the members of all sets of a store have reserved.
+type claimedIDs struct{ ids sync.Map }
+
+// tryAdd reserves an id until remove. It returns false if the id is reserved already.
+func (c *claimedIDs) tryAdd(id string) bool {
+	_, taken := c.ids.LoadOrStore(id, nil)
+	return !taken
+}
+
+func (c *claimedIDs) remove(id string) { c.ids.Delete(id) }
+
 // claim reserves the first id that no member has, until the member's free.
 func (s *producerSet) claim() *setMember {
 	for n := 0; ; n++ {
 		id := s.ids.nth(n)
-		if s.store.shares.ClaimID(id) {
+		if s.store.claimed.tryAdd(id) {
 			return &setMember{set: s, id: id}
 		}
 	}
@@ -42,11 +54,11 @@ func (s *producerSet) claim() *setMember {
 func (s *producerSet) abortOrphans(ctx context.Context) error {
 	var failures error
 	for _, id := range s.ids.ongoing(s.store) {
-		if !s.store.shares.ClaimID(id) {
+		if !s.store.claimed.tryAdd(id) {
 			continue
 		}
 		err := s.store.Transactions().Abort(ctx, id)
-		s.store.shares.FreeID(id)
+		s.store.claimed.remove(id)
 		if err != nil && !errors.Is(err, txn.ErrInvalidState) { // The transaction may have ended meanwhile.
 			failures = errors.Join(failures, fmt.Errorf("abort the transaction of %q: %w", id, err))
 		}
@@ -73,4 +85,4 @@ func (m *setMember) disconnect(ctx context.Context) error {
 }
 
 // free gives the id back to the set.
-func (m *setMember) free() { m.set.store.shares.FreeID(m.id) }
+func (m *setMember) free() { m.set.store.claimed.remove(m.id) }
