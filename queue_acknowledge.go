@@ -81,7 +81,7 @@ func (q *Queue) Renew(ctx context.Context, deliveries ...*Delivery) error {
 // Errors: ErrTxnEnded; ErrPrepared; ErrInvalidOptions for a delivery that is not from a queue of the
 // producer's store. After an error, an ongoing transaction can only be aborted.
 func (t *Txn) Accept(ctx context.Context, deliveries ...*Delivery) error {
-	err := t.producer.explainFencing(t.accept(ctx, deliveries))
+	err := t.producer.explainFencing(t.explainTimeout(t.accept(ctx, deliveries)))
 	t.lose(err)
 	return err
 }

@@ -1,18 +1,20 @@
 package oncelog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/oncelog/oncelog/txn"
 )
 
-// txnContext is the context of the function of Transact. It is the caller's context, but also ends if the coordinator
-// aborts the transaction because of its timeout.
+// txnContext is the context of the function of Store.Transact. It is the caller's context, but also ends if the
+// coordinator aborts the transaction because of its timeout.
 //
 // context.WithTimeout would end too early in two ways. A timeout counts only from the transaction's first write, and a
 // function may pass its context to work that goes on after the commit. It would also cost allocations and a timer, while
@@ -46,7 +48,7 @@ func (c *txnContext) Err() error {
 	if errors.Is(context.Cause(child), errTimedOut) {
 		return context.DeadlineExceeded
 	}
-	return child.Err()
+	return cmp.Or(c.parent.Err(), child.Err())
 }
 
 // Value has the parent's values. Package context also calls it to find the context that owns the channel.
@@ -73,15 +75,31 @@ func (c *txnContext) TimedOut() {
 	c.producer.store.contexts.end(c, cause)
 }
 
-// run calls the function of Transact. If the timeout has made that fail, the error says so.
+// run calls the function of Store.Transact. If that fails after the timeout, the error says so.
 func (c *txnContext) run(f func(context.Context, *Txn) error) error {
 	defer c.producer.store.contexts.takeBack(c)
 	err := f(c, (*Txn)(c))
-	if err == nil || c.parent.Err() != nil || c.Err() == nil {
+	if err == nil || c.parent.Err() != nil || c.Err() == nil || errors.Is(err, errTimedOut) {
 		return err
 	}
-	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-		return fmt.Errorf("%w: %w", context.Cause(c), err)
+	if errors.Is(err, context.Canceled) { // A derived context ends so, and callers would take it for a clean stop.
+		return fmt.Errorf("%w: %v", context.Cause(c), err)
+	}
+	return fmt.Errorf("%w: %w", context.Cause(c), err)
+}
+
+// explainTimeout returns the timeout of the transaction in place of the error of a context that it may have ended. That
+// error is retriable, so a caller could repeat its call for ever. t may be nil.
+func (t *Txn) explainTimeout(err error) error {
+	if err == nil || t == nil || t.parent == nil {
+		return err
+	}
+	hasEnded := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
+	if !hasEnded || errors.Is(err, ErrOutcomeUnknown) {
+		return err
+	}
+	if cause := context.Cause((*txnContext)(t)); errors.Is(cause, errTimedOut) {
+		return cause
 	}
 	return err
 }
@@ -97,8 +115,44 @@ type childContext struct {
 var noChild = new(childContext)
 
 func newChildContext(c *txnContext) *childContext {
-	ctx, cancel := context.WithCancelCause(c.parent)
+	end := &parentEnd{done: c.parent.Done()}
+	end.deadline, _ = c.parent.Deadline()
+	end.parent.Store(&c.parent)
+	ctx, cancel := context.WithCancelCause(end)
+	end.parent.Store(nil)
 	return &childContext{ctx, cancel, c}
+}
+
+// parentEnd is what a childContext keeps of its first caller's context. The child outlives that call, and a server may
+// then use the context for another request or take it apart, as fasthttp does.
+type parentEnd struct {
+	done     <-chan struct{}
+	deadline time.Time
+	parent   atomic.Pointer[context.Context] // only while package context links the child to it
+}
+
+func (e *parentEnd) Deadline() (time.Time, bool) { return e.deadline, !e.deadline.IsZero() }
+
+func (e *parentEnd) Done() <-chan struct{} { return e.done }
+
+// Err has to infer the reason. A parent from package context gives its own to the child directly.
+func (e *parentEnd) Err() error {
+	select {
+	case <-e.done:
+	default:
+		return nil
+	}
+	if !e.deadline.IsZero() && !time.Now().Before(e.deadline) {
+		return context.DeadlineExceeded
+	}
+	return context.Canceled
+}
+
+func (e *parentEnd) Value(key any) any {
+	if parent := e.parent.Load(); parent != nil {
+		return (*parent).Value(key)
+	}
+	return nil
 }
 
 // childContexts has the children of a store's transactions. A parent keeps each child until one of them ends, and the return

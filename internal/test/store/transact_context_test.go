@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/oncelog/oncelog"
@@ -43,6 +44,9 @@ func TestTransact_ContextEndsWithTimeout(t *testing.T) {
 					}
 					if oncelog.ClassOf(err) != oncelog.ClassFatal || !errors.Is(err, txn.ErrProducerFenced) || !strings.Contains(err.Error(), "timeout of 1m0s") {
 						t.Errorf("Transact returns %v", err)
+					}
+					if errors.Is(err, context.Canceled) {
+						t.Errorf("the error looks like a clean stop: %v", err)
 					}
 				}
 				must(0, b.Store.Transact(t.Context(), sending("next", 0)))
@@ -90,45 +94,87 @@ func TestTransact_ContextLastsWithoutTimeout(t *testing.T) {
 	})
 }
 
-// countingContext never ends, and counts the functions that wait for its end.
-type countingContext struct {
+// The context's own error is retriable, so a function that follows ClassOf would repeat its call for ever.
+func TestTransact_CallsAfterTimeoutAreFatal(t *testing.T) {
+	withPipelineBed(t, oncelog.Options{}, 1, nil, func(t *testing.T, b pipelineBed) {
+		own := errors.New("the database has rolled back")
+		err := b.Store.Transact(t.Context(), func(ctx context.Context, tx *oncelog.Txn) error {
+			appendIn(ctx, tx, "late")
+			derived, cancel := context.WithCancel(ctx)
+			defer cancel()
+			<-derived.Done()
+			for _, ctx := range []context.Context{ctx, derived} {
+				_, sent := tx.Send(ctx, "t", message("", "later"))
+				for _, err := range []error{sent, tx.SendOffsets(ctx, "g", oncelog.OffsetOf(partition(0), 0)), tx.Commit(ctx)} {
+					if oncelog.ClassOf(err) != oncelog.ClassFatal || !errors.Is(err, txn.ErrProducerFenced) {
+						t.Errorf("a call returns %v", err)
+					}
+				}
+			}
+			return own
+		})
+		if !errors.Is(err, own) || !errors.Is(err, txn.ErrProducerFenced) {
+			t.Errorf("Transact returns %v", err)
+		}
+	})
+}
+
+func TestTransact_ProducerPassesContextOfCaller(t *testing.T) {
+	withPipelineBed(t, oncelog.Options{}, 1, nil, func(t *testing.T, b pipelineBed) {
+		p := must(b.Store.NewProducer(t.Context(), oncelog.ProducerOptions{TransactionalID: "own"}))
+		must(0, p.Transact(t.Context(), func(ctx context.Context, _ *oncelog.Txn) error {
+			if ctx != t.Context() {
+				t.Errorf("the function has the context %v", ctx)
+			}
+			return nil
+		}))
+	})
+}
+
+// pooledContext is the context of a request in a server that reuses it afterwards. All requests have the same channel.
+type pooledContext struct {
 	context.Context
-	done    chan struct{}
-	waiting *atomic.Int64
+	t          *testing.T
+	done       chan struct{}
+	isReleased atomic.Bool
 }
 
-func (c *countingContext) Done() <-chan struct{} { return c.done }
-
-func (c *countingContext) AfterFunc(func()) func() bool {
-	c.waiting.Add(1)
-	return func() bool { return c.waiting.Add(-1) >= 0 }
+func (c *pooledContext) use() {
+	if c.isReleased.Load() {
+		c.t.Error("the context of a request is used after its end")
+	}
 }
+
+func (c *pooledContext) Done() <-chan struct{} { c.use(); return c.done }
+func (c *pooledContext) Err() error            { c.use(); return nil }
+func (c *pooledContext) Value(key any) any     { c.use(); return c.Context.Value(key) }
 
 func TestTransact_LastingContextCollectsNothing(t *testing.T) {
-	const calls = 100
-	s := must(oncelog.Open("data", oncelog.Options{FS: oncelog.NewMemFS()}))
-	defer s.Close(t.Context())
-	done := make(chan struct{})
-	var waiting atomic.Int64
-	type key struct{}
-	for n := range calls {
-		values := context.WithValue(context.Background(), key{}, n)
-		request, end := context.WithCancel(values)
-		for _, ctx := range []context.Context{&countingContext{values, done, &waiting}, request} {
-			must(0, s.Transact(ctx, func(ctx context.Context, _ *oncelog.Txn) error {
-				derived, cancel := context.WithCancel(ctx)
-				defer cancel()
-				if got := derived.Value(key{}); got != n {
-					t.Errorf("call %d has the value of call %v", n, got)
-				}
-				return derived.Err()
-			}))
+	withPipelineBed(t, oncelog.Options{}, 1, nil, func(t *testing.T, b pipelineBed) {
+		done := make(chan struct{})
+		channels := map[<-chan struct{}]bool{}
+		type key struct{}
+		for n := range 100 {
+			pooled := &pooledContext{Context: context.WithValue(context.Background(), key{}, n), t: t, done: done}
+			for _, ctx := range []context.Context{pooled, context.WithValue(t.Context(), key{}, n)} {
+				must(0, b.Store.Transact(ctx, func(ctx context.Context, _ *oncelog.Txn) error {
+					channels[ctx.Done()] = true
+					derived, cancel := context.WithCancel(ctx)
+					defer cancel()
+					if got := derived.Value(key{}); got != n {
+						t.Errorf("call %d has the value of call %v", n, got)
+					}
+					return derived.Err()
+				}))
+			}
+			pooled.isReleased.Store(true)
 		}
-		end()
-	}
-	if n := waiting.Load(); n != 1 {
-		t.Errorf("%d calls have left %d entries in their context", calls, n)
-	}
+		if len(channels) != 2 {
+			t.Errorf("the calls have left %d children in two contexts", len(channels))
+		}
+		close(done) // The server stops.
+		synctest.Wait()
+	})
 }
 
 func TestTransact_TimeoutSparesConcurrentCalls(t *testing.T) {
