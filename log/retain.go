@@ -118,6 +118,12 @@ func (c *Config) retention() (age time.Duration, bytes int64) {
 	return c.RetentionAge, c.RetentionBytes
 }
 
+// HasRetention reports whether the log has a limit of age or size.
+func (h held) HasRetention() bool {
+	age, bytes := h.log.config.Load().retention()
+	return age > 0 || bytes > 0
+}
+
 // retained returns the log start after retention with these limits, which is the base offset of
 // the first segment to keep. all is set if no segment must be kept.
 func (l *Log) retained(age time.Duration, bytes int64) (start int64, all bool, err error) {

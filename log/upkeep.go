@@ -91,8 +91,7 @@ func (u *upkeep) finish(ctx context.Context) {
 	}
 	retain := func(ctx context.Context) bool {
 		if ctx.Err() != nil {
-			age, bytes := u.log.config.Load().retention()
-			return age <= 0 && bytes <= 0
+			return !held{u.log}.HasRetention()
 		}
 		u.retain(ctx)
 		return ctx.Err() == nil

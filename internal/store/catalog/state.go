@@ -20,6 +20,9 @@ func (c *Catalog) StateTopic(name string) statetopic.Topic {
 	return t
 }
 
+// HasPartitions reports whether any partition of a topic is present.
+func (c *Catalog) HasPartitions(name string) bool { return len(c.partitionMap.of(name)) > 0 }
+
 // stateTopic is StateTopic without the list of partitions, which it would have to allocate.
 func (c *Catalog) stateTopic(name string) statetopic.Topic {
 	c.mu.RLock()

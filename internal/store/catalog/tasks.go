@@ -109,7 +109,7 @@ func (c *Catalog) IsErasureOverdue() bool {
 // Finish runs the given steps, and then retention, erasure and compaction if they are overdue. It reports the work
 // that is left. Call it once, before Close.
 func (c *Catalog) Finish(ctx context.Context, steps []work.Step) {
-	steps = append(steps, work.Step{Name: "retention", Do: c.tasks.retention.Finish})
+	steps = append(steps, work.Step{Name: "retention", Do: c.finishRetention})
 	erase := func(ctx context.Context) bool { return !c.IsErasureOverdue() || c.eraser.finish(ctx) }
 	steps = append(steps, work.Step{Name: "erasure", Do: erase})
 	steps = append(steps, work.Step{Name: "compaction", Do: c.finishCompaction}) // The last step may take all the time.
@@ -119,10 +119,16 @@ func (c *Catalog) Finish(ctx context.Context, steps []work.Step) {
 	}
 }
 
+// finishRetention is the step of Finish that applies retention. A store that keeps all records has none left.
+func (c *Catalog) finishRetention(ctx context.Context) (isDone bool) {
+	hasRetention := func(p *partition) bool { return own(p.log).HasRetention() }
+	return c.tasks.retention.Finish(ctx) || !slices.ContainsFunc(c.serving(), hasRetention)
+}
+
 // finishCompaction is the step of Finish that compacts. Its second turn is for the logs that the first has left.
 func (c *Catalog) finishCompaction(ctx context.Context) (isDone bool) {
 	if ctx.Err() != nil {
-		return c.tasks.compaction.Finish(ctx) && !c.cleaner.IsBehind()
+		return len(c.compaction.topics()) == 0 || c.tasks.compaction.Finish(ctx) && !c.cleaner.IsBehind()
 	}
 	c.cleaner.Hurry(ctx)
 	if !c.cleaner.IsBehind() {

@@ -332,6 +332,23 @@ func TestShortRun_EndedContextReportsTheWork(t *testing.T) {
 	})
 }
 
+// The store keeps all records, and has no groups, queues or transactions.
+func TestShortRun_EndedContextReportsNoAbsentWork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var left []string
+		o := oncelog.Options{FS: vfs.NewMem(), Events: leftWork(&left)}
+		check(newStore(t, 1, o).Close(t.Context()))
+		for range 2 {
+			s := must(oncelog.Open("data", o))
+			mustAppend(t, s, partition(0), "x")
+			check(s.Close(ended()))
+		}
+		if left != nil {
+			t.Errorf("Close reports %q", left)
+		}
+	})
+}
+
 func TestShortRun_OwnLogReportsRetention(t *testing.T) {
 	var left []string
 	o := log.Options{FS: vfs.NewMem(), Config: log.Config{Delete: true, RetentionBytes: 4000}}
