@@ -38,6 +38,7 @@ type Flags struct {
 	tls      *tls.Config      // for chosen; nil: none
 
 	connected atomic.Bool // a broker has answered
+	isCluster atomic.Bool // the only server has named further brokers
 	causes    causes
 	observers []Observer
 }
@@ -71,16 +72,49 @@ func (f *Flags) Available() bool {
 
 // Connect returns a client that a broker has answered. Close it.
 func (f *Flags) Connect(ctx context.Context, more ...kgo.Opt) (*kgo.Client, error) {
+	if f.Timeout > defaultTimeout {
+		if err := f.countBrokers(ctx); err != nil {
+			return nil, err
+		}
+	}
 	client, err := f.Client(more...)
 	if err != nil {
 		return nil, err
 	}
-	if err := f.Within(ctx, func(ctx context.Context) error { return awaitAnswer(ctx, client.Ping) }); err != nil {
+	if err := f.reach(ctx, client.Ping); err != nil {
 		client.Close()
-		return nil, fmt.Errorf("connect to %s: %w%s", f.Servers(), err, f.bypassedHint(err))
+		return nil, err
 	}
 	f.connected.Store(true)
 	return client, nil
+}
+
+// countBrokers asks the server whether it belongs to a cluster, if hasLongAttempts depends on that. It uses a client of
+// its own, because the options of a client cannot change.
+func (f *Flags) countBrokers(ctx context.Context) error {
+	client, err := f.Client()
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	if !f.hasLongAttempts() {
+		return nil
+	}
+	return f.reach(ctx, func(ctx context.Context) error {
+		req := kmsg.NewPtrMetadataRequest()
+		req.Topics = []kmsg.MetadataRequestTopic{} // Nil asks for all topics.
+		resp, err := req.RequestWith(ctx, client.SeedBrokers()[0])
+		f.isCluster.Store(err == nil && len(resp.Brokers) > 1)
+		return err
+	})
+}
+
+// reach waits for the answer to a first request, and explains its failure.
+func (f *Flags) reach(ctx context.Context, ping func(context.Context) error) error {
+	if err := f.Within(ctx, func(ctx context.Context) error { return awaitAnswer(ctx, ping) }); err != nil {
+		return fmt.Errorf("connect to %s: %w%s", f.Servers(), err, f.bypassedHint(err))
+	}
+	return nil
 }
 
 // awaitAnswer repeats ping until ctx ends, as long as it runs into the client library's own time limits. A broker that
@@ -106,18 +140,23 @@ const (
 	AttemptMax = 15 * time.Minute
 )
 
-// patience returns the options with which the client library does not give up before a longer timeout. With several
-// brokers, one attempt stays short, so that the next broker gets its turn.
+// patience returns the options with which the client library does not give up before a longer timeout.
 func (f *Flags) patience() []kgo.Opt {
 	if f.Timeout <= defaultTimeout {
 		return nil
 	}
 	timeout := min(f.Timeout, 365*24*time.Hour) // so that the count fits into 32 bits
 	options := []kgo.Opt{kgo.RetryTimeout(max(timeout, sessionTimeout)), kgo.RequestRetries(defaultRetries * int(1+timeout/defaultTimeout))}
-	if len(f.chosen.servers) == 1 {
+	if f.hasLongAttempts() {
 		options = append(options, kgo.RequestTimeoutOverhead(min(timeout/3, AttemptMax)))
 	}
 	return options
+}
+
+// hasLongAttempts reports whether one request may take longer than by default. With several brokers it stays short, so
+// that the next broker gets its turn if one is silent.
+func (f *Flags) hasLongAttempts() bool {
+	return f.Timeout > defaultTimeout && len(f.chosen.servers) == 1 && !f.isCluster.Load()
 }
 
 // ID is the client id of all commands.

@@ -9,8 +9,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/broker/brokertest"
 )
 
 func TestAwaitAnswer_RepeatsOnlyAfterSilence(t *testing.T) {
@@ -57,5 +61,32 @@ func TestClient_LaterRequestsWaitForTheTimeout(t *testing.T) {
 			t.Errorf("with --timeout %v, a request ends after %v, or after attempts of %v", timeout, total, attempts)
 		}
 		c.Close()
+	}
+}
+
+// One address can lead to a cluster, in which a silent node must not take a third of the timeout.
+func TestConnect_AttemptsStayShortInCluster(t *testing.T) {
+	for brokers, want := range map[int]time.Duration{1: time.Minute, 3: 10 * time.Second} {
+		b := brokertest.StartWith(t, "", broker.Options{VirtualBrokers: brokers})
+		f := &Flags{servers: b.Addr(), Timeout: 3 * time.Minute}
+		c, err := f.Connect(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := c.OptValue(kgo.RequestTimeoutOverhead); got != want {
+			t.Errorf("with %d brokers, an attempt takes %v, want %v", brokers, got, want)
+		}
+		c.Close()
+	}
+}
+
+func TestLookupErr_WaitsOnlyForListedPartitions(t *testing.T) {
+	d := kadm.TopicDetail{Err: kerr.LeaderNotAvailable}
+	if lookupErr(d) == nil {
+		t.Error("a topic without partitions counts as described")
+	}
+	d.Partitions = kadm.PartitionDetails{0: {Leader: -1}}
+	if err := lookupErr(d); err != nil {
+		t.Errorf("a node without a leader ends the command with %v", err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -120,8 +121,8 @@ func (t *topicAdmin) list(ctx context.Context) error {
 	}
 	sizes := t.sizesOf(ctx, topics)
 	for _, d := range topics.Sorted() {
-		if d.Err != nil {
-			err = ui.AddError(err, topicError(d.Topic, d.Err, ""))
+		if failure := lookupErr(d); failure != nil {
+			err = ui.AddError(err, topicError(d.Topic, failure, ""))
 			continue
 		}
 		t.Out.Begin("topic")
@@ -138,7 +139,16 @@ func (t *topicAdmin) list(ctx context.Context) error {
 // TopicDetail returns the partitions of a topic and their leaders.
 func TopicDetail(ctx context.Context, admin *kadm.Client, name string) (kadm.TopicDetail, error) {
 	topics, err := admin.ListTopicsWithInternal(ctx, name)
-	return topics[name], topicError(name, errors.Join(err, topics[name].Err), "")
+	return topics[name], topicError(name, errors.Join(err, lookupErr(topics[name])), "")
+}
+
+// lookupErr returns why a topic is not described. A node without a leader gives an error, but lists the partitions, and
+// the requests for them then wait for a leader.
+func lookupErr(d kadm.TopicDetail) error {
+	if errors.Is(d.Err, kerr.LeaderNotAvailable) && len(d.Partitions) > 0 {
+		return nil
+	}
+	return d.Err
 }
 
 // PartitionNumbers returns the given partitions of a topic in order, or all its partitions if none is given.
