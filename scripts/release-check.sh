@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs the suites of release-suites.txt that have not passed on this commit yet ("make release-check"). It goes on
-# after a failure, and ends with a table of all suites.
+# Runs the suites of release-suites.txt that have not passed on this commit yet ("make release-check"), with its lanes
+# side by side. It goes on after a failure, and ends with a table of all suites.
 #
 #   scripts/release-check.sh [SUITE...]    without names: all
 #   scripts/release-check.sh --table       runs nothing
@@ -21,11 +21,12 @@ refuse() {
 }
 
 suites=()
-declare -A planned needs commands
+declare -A lane_of planned needs commands
 read_suites() {
-	local name minutes programs command
-	while read -r name minutes programs command; do
+	local name lane minutes programs command
+	while read -r name lane minutes programs command; do
 		suites+=("$name")
+		lane_of[$name]=$lane
 		planned[$name]=$minutes
 		needs[$name]=${programs#-}
 		commands[$name]=$command
@@ -112,38 +113,66 @@ run() {
 	echo "$(date +%T) $1: $result"
 }
 
+# run_lane LANE SUITE...: runs those that belong to the lane and have not passed. It needs a shell of its own.
+run_lane() {
+	local name
+	trap 'interrupted=1' INT TERM HUP
+	for name in "${@:2}"; do
+		if ((interrupted)) || ! is_unchanged; then return 0; fi
+		[[ ${lane_of[$name]} == "$1" ]] || continue
+		has_passed "$name" || run "$name" 9>"$out/$name.lock"
+	done
+}
+
+lanes() { printf '%s\n' "${lane_of[@]}" | sort -u; }
+
+# interrupt passes a signal on to the lanes.
+interrupt() {
+	local running
+	interrupted=1
+	mapfile -t running < <(jobs -p)
+	kill -TERM "${running[@]}" 2>/dev/null || true
+}
+
 # run_all SUITE...: runs those that have not passed. It first says what is lacking, so that it can be installed meanwhile.
 run_all() {
-	local name missing
+	local name missing lane
 	mkdir -p "$out"
 	for name; do
 		missing=$(lacking "$name")
 		[[ -z $missing ]] || has_passed "$name" || echo "$name cannot run without$missing."
 	done
-	for name; do
-		if ((interrupted)) || ! is_unchanged; then return; fi
-		has_passed "$name" || run "$name" 9>"$out/$name.lock"
+	trap interrupt INT TERM HUP
+	for lane in $(lanes); do
+		run_lane "$lane" "$@" &
 	done
+	until wait; do :; done # A signal ends the wait while the lanes still stop their suites.
 }
 
-row() { printf '%-16s  %-8s  %7s  %7s  %s\n' "$@"; }
+row() { printf '%-16s  %-7s  %-8s  %7s  %7s  %s\n' "$@"; }
 
 duration() { printf '%dm%02ds' $(($1 / 60)) $(($1 % 60)); }
 
+# largest NUMBER...
+largest() { printf '%s\n' "$@" | sort -n | tail -n 1; }
+
+# show_table ends with a row for all suites, which has the time of the longest lane.
 show_table() {
-	local name tested seconds result all_seconds=0 all_planned=0 passed=0
+	local name lane tested seconds result passed=0
+	local -A lane_seconds lane_minutes
 	echo
-	row SUITE COMMIT TOOK PLANNED RESULT
+	row SUITE LANE COMMIT TOOK PLANNED RESULT
 	for name in "${suites[@]}"; do
-		tested=- seconds=0 result="not run"
+		lane=${lane_of[$name]} tested=- seconds=0 result="not run"
 		[[ ! -s $out/$name.result ]] || read -r tested seconds result <"$out/$name.result"
 		[[ $tested == - || $tested == "$commit" ]] || result="outdated ($result)"
-		row "$name" "${tested:0:8}" "$(duration "$seconds")" "${planned[$name]}m" "$result"
-		all_seconds=$((all_seconds + seconds))
-		all_planned=$((all_planned + ${planned[$name]}))
+		row "$name" "$lane" "${tested:0:8}" "$(duration "$seconds")" "${planned[$name]}m" "$result"
+		lane_seconds[$lane]=$((${lane_seconds[$lane]:-0} + seconds))
+		lane_minutes[$lane]=$((${lane_minutes[$lane]:-0} + ${planned[$name]}))
 		[[ $result != passed ]] || passed=$((passed + 1))
 	done
-	row all "${commit:0:8}" "$(duration "$all_seconds")" "${all_planned}m" "$passed of ${#suites[@]} passed"
+	seconds=$(largest "${lane_seconds[@]}")
+	row all - "${commit:0:8}" "$(duration "$seconds")" "$(largest "${lane_minutes[@]}")m" "$passed of ${#suites[@]} passed"
 	echo
 	echo "The nightly workflow has the full length of the suites that scripts/release-suites.txt shortens."
 	if ((passed == ${#suites[@]})); then
@@ -164,7 +193,6 @@ if [[ $* != --table ]]; then
 	done
 	[[ -z $(git status --porcelain) ]] || refuse 'results belong to a commit, so commit or stash what "git status" lists'
 	clear_settings
-	trap 'interrupted=1' INT TERM HUP
 	run_all "${selected[@]}"
 fi
 show_table

@@ -11,15 +11,15 @@ import (
 
 const (
 	check = "scripts/release-check.sh"
-	first = "first 1 - echo first >>bin/ran"
-	last  = "last 2 git,bash echo last >>bin/ran"
+	first = "first a 1 - echo first >>bin/ran"
+	last  = "last a 2 git,bash echo last >>bin/ran"
 	ran   = "xargs <bin/ran"
 )
 
 func TestReleaseCheck_Failure(t *testing.T) {
-	c := newClone(t, first, "broken 4 - echo the reason; test -e bin/fixed", last)
+	c := newClone(t, first, "broken a 4 - echo the reason; test -e bin/fixed", last)
 	head := c.head()
-	c.want(1, check, "the reason", "SUITE COMMIT TOOK PLANNED RESULT", "first "+head+` \d+m\d\ds 1m passed`,
+	c.want(1, check, "the reason", "SUITE LANE COMMIT TOOK PLANNED RESULT", "first a "+head+` \d+m\d\ds 1m passed`,
 		"broken .* FAILED: see bin/release-check/broken.log", "all .* 7m 2 of 3 passed", ".* cannot be released yet.*")
 	c.write("bin/fixed", "")
 	c.want(0, check, "broken .* passed", "Commit "+head+" can be released.")
@@ -27,7 +27,7 @@ func TestReleaseCheck_Failure(t *testing.T) {
 }
 
 func TestReleaseCheck_Durations(t *testing.T) {
-	c := newClone(t, first, "slow 1 - sleep 1")
+	c := newClone(t, first, "slow a 1 - sleep 1")
 	c.write("bin/release-check/first.result", c.want(0, "git rev-parse HEAD")+" 6000 passed\n")
 	out := c.want(0, check, "first .* 100m00s 1m passed", `all .* 10\dm\d\ds 2m .*`)
 	if strings.Contains(out, " 0m00s") {
@@ -35,8 +35,15 @@ func TestReleaseCheck_Durations(t *testing.T) {
 	}
 }
 
+// Each of the two suites ends only when the other one has begun.
+func TestReleaseCheck_Lanes(t *testing.T) {
+	c := newClone(t, "writer a 3 - timeout 1m tee bin/pipe </dev/null", last, "reader b 4 - timeout 1m cat bin/pipe")
+	c.want(0, "mkfifo bin/pipe")
+	c.want(0, check, "writer a .* passed", "reader b .* passed", "all .* 5m 3 of 3 passed")
+}
+
 func TestReleaseCheck_MissingTool(t *testing.T) {
-	c := newClone(t, "needy 1 git,rare-tool echo needy >>bin/ran", last)
+	c := newClone(t, "needy a 1 git,rare-tool echo needy >>bin/ran", last)
 	c.want(1, check, "needy cannot run without rare-tool.", "needy .* not run: needs rare-tool")
 	c.write("bin/rare-tool", "")
 	c.want(0, check)
@@ -46,13 +53,13 @@ func TestReleaseCheck_MissingTool(t *testing.T) {
 func TestReleaseCheck_Selection(t *testing.T) {
 	c := newClone(t, first, last)
 	c.want(2, check+" first lost", ".* there is no suite lost; want some of: first last")
-	c.want(0, "make release-check SUITES=last", "first - .* not run", "last .* passed", ".* cannot be released yet.*")
+	c.want(0, "make release-check SUITES=last", "first a - .* not run", "last .* passed", ".* cannot be released yet.*")
 	c.want(1, check+" --table", "all .* 1 of 2 passed")
 	c.want(0, ran, "last")
 }
 
 func TestReleaseCheck_IgnoresNarrowerSettings(t *testing.T) {
-	c := newClone(t, "bench 1 - make -n bench")
+	c := newClone(t, "bench a 1 - make -n bench")
 	c.want(0, "BENCH=None make release-check PKG=./log")
 	c.want(0, "cat bin/release-check/bench.log", `.* -bench '\.' .* \./\.\.\.`)
 }
@@ -64,41 +71,41 @@ func TestReleaseCheck_NewCommit(t *testing.T) {
 	c.write("new.go", "")
 	c.want(2, check, ".* commit or stash .*")
 	c.want(0, "git add . && git commit -qm second")
-	c.want(0, check+" last", "first "+old+` .* outdated \(passed\)`, "last "+c.head()+" .* passed", "all .* 1 of 2 passed")
+	c.want(0, check+" last", "first a "+old+` .* outdated \(passed\)`, "last a "+c.head()+" .* passed", "all .* 1 of 2 passed")
 	c.want(0, check)
 	c.want(0, ran, "first last last first")
 }
 
 func TestReleaseCheck_ChangeDuringSuite(t *testing.T) {
 	for _, change := range []string{"git commit --allow-empty -qm second", "echo >>Makefile"} {
-		c := newClone(t, "changing 1 - "+change, last)
-		c.want(1, check, "changing .* invalid: the checkout changed meanwhile", "last - .* not run")
+		c := newClone(t, "changing a 1 - "+change, last)
+		c.want(1, check, "changing .* invalid: the checkout changed meanwhile", "last a - .* not run")
 	}
 }
 
 func TestReleaseCheck_Interrupt(t *testing.T) {
 	// The suite ends with status 0 after its cleanup, which must not count as passed.
-	const server = `[ -e bin/stopped ] && exit
-		trap 'trap "" TERM; sleep 0.2; touch bin/stopped; exit 0' TERM
-		echo >bin/started
+	const server = `[ -e bin/$1.stopped ] && exit
+		trap 'trap "" TERM; sleep 0.2; touch bin/$1.stopped; exit 0' TERM
+		echo >bin/$1.started
 		for _ in {1..600}; do sleep 0.1; done`
-	c := newClone(t, first, "long 1 - bash bin/server", last)
+	c := newClone(t, first, "long a 1 - bash bin/server long", last, "other b 1 - bash bin/server other")
 	c.write("bin/server", server)
-	c.want(0, "mkfifo bin/started")
+	c.want(0, "mkfifo bin/{long,other}.started")
 	var out strings.Builder
 	cmd := c.command("exec env --default-signal " + check)
 	cmd.Stdout = &out
 	must(t, cmd.Start())
-	c.want(0, "timeout 1m cat bin/started")
+	c.want(0, "timeout 1m cat bin/{long,other}.started")
 	c.want(1, check+" long", "long: another release-check is running it", "long .* not finished")
 
 	must(t, cmd.Process.Signal(syscall.SIGINT))
 	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != 130 {
 		t.Errorf("%v, want status 130", err)
 	}
-	c.wantLines(out.String(), "first .* passed", "long .* interrupted", "last - .* not run")
-	c.want(0, "test -e bin/stopped")
-	c.want(0, check, "all .* 3 of 3 passed")
+	c.wantLines(out.String(), "first .* passed", "long .* interrupted", "other .* interrupted", "last a - .* not run")
+	c.want(0, "ls bin/{long,other}.stopped")
+	c.want(0, check, "all .* 4 of 4 passed")
 	c.want(0, ran, "first last")
 }
 
@@ -106,16 +113,16 @@ func TestReleaseCheck_Interrupt(t *testing.T) {
 func TestReleaseSuites(t *testing.T) {
 	makefiles := source(t, "Makefile") + source(t, "scripts/suites.mk")
 	nightly := matrix(t, "nightly", "target")
-	total := 0
+	lanes := map[string]int{}
 	for _, line := range regexp.MustCompile(`(?m)^\w.*`).FindAllString(source(t, "scripts/release-suites.txt"), -1) {
 		fields := strings.Fields(line)
-		minutes, err := strconv.Atoi(fields[1])
+		minutes, err := strconv.Atoi(fields[2])
 		must(t, err)
-		total += minutes
-		if fields[3] != "make" {
+		lanes[fields[1]] += minutes
+		if fields[4] != "make" {
 			continue
 		}
-		target := fields[4]
+		target := fields[5]
 		if !strings.Contains(makefiles, "\n"+target+":") {
 			t.Errorf("there is no target %s", target)
 		}
@@ -128,7 +135,12 @@ func TestReleaseSuites(t *testing.T) {
 			}
 		}
 	}
-	if total == 0 || total >= 120 {
-		t.Errorf("the suites are planned for %d minutes, want under two hours", total)
+	if len(lanes) != 2 {
+		t.Errorf("the lanes are %v, want one for each of two cores", lanes)
+	}
+	for lane, minutes := range lanes {
+		if minutes >= 120 {
+			t.Errorf("the lane %s is planned for %d minutes, want under two hours", lane, minutes)
+		}
 	}
 }
