@@ -80,13 +80,25 @@ func (r *Results) Lead() string {
 	p := &page{}
 	for _, t := range r.Tables {
 		for _, row := range t.Rows {
-			if row.Lead != "" {
-				row.Unit = "" // The sentence has it.
-				p.text(strings.ReplaceAll(row.Lead, "{}", row.format(row.Values[0])))
+			if row.Lead == "" {
+				continue
 			}
+			row.Unit = "" // The sentence has it.
+			figures := strings.NewReplacer("{}", row.format(row.Values[0]), "{share}", t.share(&row), "{hardware}", r.Benchmark(t.Benchmark).Hardware)
+			p.text(figures.Replace(row.Lead))
 		}
 	}
 	return p.String()
+}
+
+// share returns the first value of a row as a percentage of that of its reference, or "" if one is missing.
+func (t *Table) share(row *Row) string {
+	i := slices.IndexFunc(t.Rows, func(other Row) bool { return other.Name == row.Reference })
+	if i < 0 || row.Values[0] == nil || t.Rows[i].Values[0] == nil {
+		return ""
+	}
+	ours, theirs := *row.Values[0], *t.Rows[i].Values[0]
+	return fmt.Sprintf("%.0f%%", 100*ours/theirs)
 }
 
 // Headlines returns the README's table for the library and its chart for the broker, with the paragraphs around them.

@@ -11,7 +11,9 @@ const savedResults = `{"machine": "On {}.", "setup": "Before.", "caveats": "Afte
 	{"name": "a", "seconds": 1, "version": "v1", "hardware": "a Z80", "flush_ms": 0.2, "steps": [{"commands": ["run 1", "run 2"]}]},
 	{"name": "other", "seconds": 1, "version": "v1", "hardware": "a Z80", "flush_ms": 0.2}], "tables": [
 	{"title": "A", "method": "x", "benchmark": "a", "columns": ["ours", "theirs"], "sides": ["o", "t"], "rows": [
-		{"name": "rate", "unit": "/s", "values": [1234567, 81.5], "headline": "higher", "command": "run", "lead": "{} a second."},
+		{"name": "rate", "unit": "/s", "values": [1234567, 81.5], "headline": "higher", "command": "run", "lead": "{} a second, {share}, on {hardware}.",
+			"reference": "raw"},
+		{"name": "raw", "unit": "/s", "values": [5000000, 90]},
 		{"name": "detail", "unit": "ms", "values": [1, 2]}]},
 	{"title": "B", "method": "y", "benchmark": "a", "columns": ["tuned", "other", "ours"], "sides": ["t", "x", "o"], "ratios": ["Ratio"], "rows": [
 		{"name": "memory", "unit": "MiB", "values": [200, 7, 50], "ratios": [[0.5, 0.4, 0.75]], "headline": "lower"}]}]}`
@@ -41,7 +43,7 @@ func TestHeadlines_ColumnsOfSeveralRuns(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := r.Lead(); got != "\n1,234,567 a second.\n" {
+	if got := r.Lead(); got != "\n1,234,567 a second, 25%, on a Z80.\n" {
 		t.Errorf("the first figure is %q", got)
 	}
 	const want = `
@@ -84,6 +86,7 @@ func TestResults_NotPublishable(t *testing.T) {
 		{`"v1"`, `"v0"`, "a is from v0"},
 		{`a Z80`, `a 6502`, "on a 6502"},
 		{`[1, 2]`, `[null, null]`, "has not reported"},
+		{`"reference": "raw"`, `"reference": "lost"`, "correct its reference"},
 	} {
 		r, err := ReadResults([]byte(strings.Replace(savedResults, c.old, c.new, 1)))
 		if err == nil {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 )
 
 // Results is the content of bench/results.json. It has all figures of the benchmark page and of the README, and the
@@ -106,8 +107,10 @@ type Row struct {
 	Headline string `json:"headline,omitempty"`
 	// Command is set for a row of the README's table, and measures it. All such rows must have the same columns.
 	Command string `json:"command,omitempty"`
-	// Lead is a paragraph for the beginning of the README, in which {} stands for the first value.
-	Lead string `json:"lead,omitempty"`
+	// Lead is a paragraph for the beginning of the README, in which {} stands for the first value, {hardware} for the
+	// machine, and {share} for the percentage that this value is of the one in the row with the name Reference.
+	Lead      string `json:"lead,omitempty"`
+	Reference string `json:"reference,omitempty"`
 }
 
 // Ratio has the median, the minimum and the maximum of the ratios of the rounds.
@@ -176,6 +179,9 @@ func (r *Results) CheckPublishable() error {
 		for _, row := range t.Rows {
 			if !slices.ContainsFunc(row.Values, func(v *float64) bool { return v != nil }) {
 				return fmt.Errorf("the benchmark %s has not reported the figure %q; correct or delete its row", t.Benchmark, row.Figure)
+			}
+			if strings.Contains(row.Lead, "{share}") && t.share(&row) == "" {
+				return fmt.Errorf("the table %q has no value of %q for the README's first figure; correct its reference", t.Title, row.Reference)
 			}
 		}
 	}
