@@ -45,18 +45,22 @@ func (c *txnContext) Err() error {
 		return nil
 	}
 	<-child.Done() // The end of the parent may still be on its way.
-	if errors.Is(context.Cause(child), errTimedOut) {
+	if child.hasTimedOut() {
 		return context.DeadlineExceeded
 	}
 	return cmp.Or(c.parent.Err(), child.Err())
 }
 
-// Value has the parent's values. Package context also calls it to find the context that owns the channel.
+// Value has the parent's values. Package context also calls it to find the context that owns the channel or the cause.
 func (c *txnContext) Value(key any) any {
-	if child := c.borrowed(); child != nil && child.Value(key) == child.Context {
-		return child.Context
+	child := c.borrowed()
+	if child == nil || child.Value(key) != child.Context {
+		return c.parent.Value(key)
 	}
-	return c.parent.Value(key)
+	if child.Err() != nil && !child.hasTimedOut() {
+		return c.parent.Value(key)
+	}
+	return child.Context
 }
 
 // borrowed returns the child, or nil if the context has never had one.
@@ -82,11 +86,18 @@ func (c *txnContext) run(f func(context.Context, *Txn) error) error {
 	if err == nil || c.parent.Err() != nil || c.Err() == nil || errors.Is(err, errTimedOut) {
 		return err
 	}
-	if errors.Is(err, context.Canceled) { // A derived context ends so, and callers would take it for a clean stop.
-		return fmt.Errorf("%w: %v", context.Cause(c), err)
-	}
-	return fmt.Errorf("%w: %w", context.Cause(c), err)
+	return fmt.Errorf("%w: %w", context.Cause(c), notCanceled{err})
 }
+
+// notCanceled matches all that its error matches, except context.Canceled. The timeout ends derived contexts with that
+// error, and callers would take it for a clean stop.
+type notCanceled struct{ error }
+
+func (e notCanceled) Is(target error) bool {
+	return target != context.Canceled && errors.Is(e.error, target)
+}
+
+func (e notCanceled) As(target any) bool { return errors.As(e.error, target) }
 
 // explainTimeout returns the timeout of the transaction in place of the error of a context that it may have ended. That
 // error is retriable, so a caller could repeat its call for ever. t may be nil.
@@ -108,6 +119,7 @@ func (t *Txn) explainTimeout(err error) error {
 type childContext struct {
 	context.Context
 	cancel   context.CancelCauseFunc
+	end      *parentEnd
 	borrower *txnContext // guarded by childContexts.mu; nil if there is none
 }
 
@@ -120,15 +132,24 @@ func newChildContext(c *txnContext) *childContext {
 	end.parent.Store(&c.parent)
 	ctx, cancel := context.WithCancelCause(end)
 	end.parent.Store(nil)
-	return &childContext{ctx, cancel, c}
+	return &childContext{ctx, cancel, end, c}
 }
+
+// timeOut ends a child, and removes it from the parent of the context that has borrowed it.
+func (child *childContext) timeOut(c *txnContext, cause error) {
+	child.end.parent.Store(&c.parent)
+	child.cancel(cause)
+	child.end.parent.Store(nil)
+}
+
+func (child *childContext) hasTimedOut() bool { return errors.Is(context.Cause(child), errTimedOut) }
 
 // parentEnd is what a childContext keeps of its first caller's context. The child outlives that call, and a server may
 // then use the context for another request or take it apart, as fasthttp does.
 type parentEnd struct {
 	done     <-chan struct{}
 	deadline time.Time
-	parent   atomic.Pointer[context.Context] // only while package context links the child to it
+	parent   atomic.Pointer[context.Context] // only while package context links or unlinks the child
 }
 
 func (e *parentEnd) Deadline() (time.Time, bool) { return e.deadline, !e.deadline.IsZero() }
@@ -194,7 +215,7 @@ func (x *childContexts) lend(c *txnContext) {
 func (x *childContexts) end(c *txnContext, cause error) {
 	if c.child.Load() == nil { // A new child has no earlier users that it could disturb.
 		child := newChildContext(c)
-		child.cancel(cause)
+		child.timeOut(c, cause)
 		c.child.CompareAndSwap(nil, child)
 	}
 	child := c.child.Load()
@@ -205,7 +226,7 @@ func (x *childContexts) end(c *txnContext, cause error) {
 	}
 	x.mu.Unlock()
 	if isOwn {
-		child.cancel(cause)
+		child.timeOut(c, cause)
 	}
 }
 

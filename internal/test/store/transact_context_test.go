@@ -111,9 +111,12 @@ func TestTransact_CallsAfterTimeoutAreFatal(t *testing.T) {
 					}
 				}
 			}
-			return own
+			if err := tx.Abort(ctx); oncelog.ClassOf(err) != oncelog.ClassFatal {
+				t.Errorf("Abort returns %v", err)
+			}
+			return errors.Join(own, derived.Err())
 		})
-		if !errors.Is(err, own) || !errors.Is(err, txn.ErrProducerFenced) {
+		if !errors.Is(err, own) || !errors.Is(err, txn.ErrProducerFenced) || errors.Is(err, context.Canceled) {
 			t.Errorf("Transact returns %v", err)
 		}
 	})
