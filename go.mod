@@ -2,6 +2,9 @@ module github.com/oncelog/oncelog
 
 go 1.26.0
 
+// Suites create and remove directories there, which would make a concurrent ./... fail.
+ignore ./bin
+
 require (
 	github.com/HdrHistogram/hdrhistogram-go v1.4.0
 	github.com/anishathalye/porcupine v1.3.1

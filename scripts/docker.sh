@@ -36,7 +36,7 @@ unpack() {
 	[[ ! -d $1 ]] || return 0
 	local package downloads
 	downloads=$(mktemp -d "$engine/downloads.XXXXXX")
-	apt-get update -qq
+	flock --close /var/lib/apt apt-get update -qq
 	(cd "$downloads" && apt-get -qq -o APT::Sandbox::User=root download "${@:2}")
 	for package in "$downloads"/*.deb; do dpkg -x "$package" "$downloads/files"; done
 	rm -rf "$downloads/files/usr/share/doc" # The linter would check its links.

@@ -15,5 +15,5 @@ if ! command -v apt-get >/dev/null; then
 fi
 as_root=()
 [[ $EUID -eq 0 ]] || as_root=(sudo)
-"${as_root[@]}" apt-get update -qq
-"${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -qq --no-install-recommends "${missing[@]}" >/dev/null
+flock --close /var/lib/apt "${as_root[@]}" apt-get update -qq
+flock --close /var/lib/apt "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -qq --no-install-recommends "${missing[@]}" >/dev/null

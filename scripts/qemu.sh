@@ -18,9 +18,9 @@ prepare() {
 		command -v "${need%=*}" >/dev/null || missing+=("${need#*=}")
 	done
 	[[ $EUID -eq 0 ]] || as_root=(sudo)
-	"${as_root[@]}" apt-get update -qq
+	flock --close /var/lib/apt "${as_root[@]}" apt-get update -qq
 	[[ ${#missing[@]} -eq 0 ]] ||
-		"${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -qq --no-install-recommends "${missing[@]}" >/dev/null
+		flock --close /var/lib/apt "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -qq --no-install-recommends "${missing[@]}" >/dev/null
 
 	mkdir -p "$out"
 	work=$(mktemp -d "$(realpath "$out")/work.XXXXXX") # systemctl --root refuses a path with a symbolic link.

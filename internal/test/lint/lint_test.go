@@ -140,7 +140,7 @@ func loadModule(t *testing.T, dir string) []*source {
 }
 
 func skip(name string, d fs.DirEntry) error {
-	if d.Name() == "testdata" || strings.HasPrefix(d.Name(), ".") || strings.HasPrefix(d.Name(), "_") {
+	if name == filepath.Join(root, "bin") || d.Name() == "testdata" || strings.HasPrefix(d.Name(), ".") || strings.HasPrefix(d.Name(), "_") {
 		return filepath.SkipDir
 	}
 	if _, err := os.Stat(filepath.Join(name, "go.mod")); err == nil {

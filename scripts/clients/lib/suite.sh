@@ -26,8 +26,8 @@ debian() {
 	done
 	[[ ${#missing[@]} -gt 0 ]] || return 0
 	[[ $(id -u) -eq 0 ]] || fail "install these packages: ${missing[*]}"
-	apt-get -qq update
-	DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends "${missing[@]}" >/dev/null 2>&1
+	flock --close /var/lib/apt apt-get -qq update
+	DEBIAN_FRONTEND=noninteractive flock --close /var/lib/apt apt-get -qq install -y --no-install-recommends "${missing[@]}" >/dev/null 2>&1
 }
 
 # once NAME COMMAND…: runs a command in the new directory CACHE/NAME, unless it succeeded before.
