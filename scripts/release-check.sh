@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the suites of release-suites.txt that have not passed on this commit yet ("make release-check"), with its lanes
+# Runs the suites of release-suites.txt that have not passed on this commit yet ("make release-check"), with its tracks
 # side by side. It goes on after a failure, and ends with a table of all suites.
 #
 #   scripts/release-check.sh [SUITE...]    without names: all
@@ -21,12 +21,12 @@ refuse() {
 }
 
 suites=()
-declare -A lane_of planned needs commands
+declare -A track_of planned needs commands
 read_suites() {
-	local name lane minutes programs command
-	while read -r name lane minutes programs command; do
+	local name track minutes programs command
+	while read -r name track minutes programs command; do
 		suites+=("$name")
-		lane_of[$name]=$lane
+		track_of[$name]=$track
 		planned[$name]=$minutes
 		needs[$name]=${programs#-}
 		commands[$name]=$command
@@ -113,20 +113,20 @@ run() {
 	echo "$(date +%T) $1: $result"
 }
 
-# run_lane LANE SUITE...: runs those that belong to the lane and have not passed. It needs a shell of its own.
-run_lane() {
+# run_track TRACK SUITE...: runs those that belong to the track and have not passed. It needs a shell of its own.
+run_track() {
 	local name
 	trap 'interrupted=1' INT TERM HUP
 	for name in "${@:2}"; do
 		if ((interrupted)) || ! is_unchanged; then return 0; fi
-		[[ ${lane_of[$name]} == "$1" ]] || continue
+		[[ ${track_of[$name]} == "$1" ]] || continue
 		has_passed "$name" || run "$name" 9>"$out/$name.lock"
 	done
 }
 
-lanes() { printf '%s\n' "${lane_of[@]}" | sort -u; }
+tracks() { printf '%s\n' "${track_of[@]}" | sort -u; }
 
-# interrupt passes a signal on to the lanes.
+# interrupt passes a signal on to the tracks.
 interrupt() {
 	local running
 	interrupted=1
@@ -136,17 +136,17 @@ interrupt() {
 
 # run_all SUITE...: runs those that have not passed. It first says what is lacking, so that it can be installed meanwhile.
 run_all() {
-	local name missing lane
+	local name missing track
 	mkdir -p "$out"
 	for name; do
 		missing=$(lacking "$name")
 		[[ -z $missing ]] || has_passed "$name" || echo "$name cannot run without$missing."
 	done
 	trap interrupt INT TERM HUP
-	for lane in $(lanes); do
-		run_lane "$lane" "$@" &
+	for track in $(tracks); do
+		run_track "$track" "$@" &
 	done
-	until wait; do :; done # A signal ends the wait while the lanes still stop their suites.
+	until wait; do :; done # A signal ends the wait while the tracks still stop their suites.
 }
 
 row() { printf '%-16s  %-7s  %-8s  %7s  %7s  %s\n' "$@"; }
@@ -156,23 +156,23 @@ duration() { printf '%dm%02ds' $(($1 / 60)) $(($1 % 60)); }
 # largest NUMBER...
 largest() { printf '%s\n' "$@" | sort -n | tail -n 1; }
 
-# show_table ends with a row for all suites, which has the time of the longest lane.
+# show_table ends with a row for all suites, which has the time of the longest track.
 show_table() {
-	local name lane tested seconds result passed=0
-	local -A lane_seconds lane_minutes
+	local name track tested seconds result passed=0
+	local -A track_seconds track_minutes
 	echo
-	row SUITE LANE COMMIT TOOK PLANNED RESULT
+	row SUITE TRACK COMMIT TOOK PLANNED RESULT
 	for name in "${suites[@]}"; do
-		lane=${lane_of[$name]} tested=- seconds=0 result="not run"
+		track=${track_of[$name]} tested=- seconds=0 result="not run"
 		[[ ! -s $out/$name.result ]] || read -r tested seconds result <"$out/$name.result"
 		[[ $tested == - || $tested == "$commit" ]] || result="outdated ($result)"
-		row "$name" "$lane" "${tested:0:8}" "$(duration "$seconds")" "${planned[$name]}m" "$result"
-		lane_seconds[$lane]=$((${lane_seconds[$lane]:-0} + seconds))
-		lane_minutes[$lane]=$((${lane_minutes[$lane]:-0} + ${planned[$name]}))
+		row "$name" "$track" "${tested:0:8}" "$(duration "$seconds")" "${planned[$name]}m" "$result"
+		track_seconds[$track]=$((${track_seconds[$track]:-0} + seconds))
+		track_minutes[$track]=$((${track_minutes[$track]:-0} + ${planned[$name]}))
 		[[ $result != passed ]] || passed=$((passed + 1))
 	done
-	seconds=$(largest "${lane_seconds[@]}")
-	row all - "${commit:0:8}" "$(duration "$seconds")" "$(largest "${lane_minutes[@]}")m" "$passed of ${#suites[@]} passed"
+	seconds=$(largest "${track_seconds[@]}")
+	row all - "${commit:0:8}" "$(duration "$seconds")" "$(largest "${track_minutes[@]}")m" "$passed of ${#suites[@]} passed"
 	echo
 	echo "The nightly workflow has the full length of the suites that scripts/release-suites.txt shortens."
 	if ((passed == ${#suites[@]})); then

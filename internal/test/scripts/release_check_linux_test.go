@@ -19,7 +19,7 @@ const (
 func TestReleaseCheck_Failure(t *testing.T) {
 	c := newClone(t, first, "broken a 4 - echo the reason; test -e bin/fixed", last)
 	head := c.head()
-	c.want(1, check, "the reason", "SUITE LANE COMMIT TOOK PLANNED RESULT", "first a "+head+` \d+m\d\ds 1m passed`,
+	c.want(1, check, "the reason", "SUITE TRACK COMMIT TOOK PLANNED RESULT", "first a "+head+` \d+m\d\ds 1m passed`,
 		"broken .* FAILED: see bin/release-check/broken.log", "all .* 7m 2 of 3 passed", ".* cannot be released yet.*")
 	c.write("bin/fixed", "")
 	c.want(0, check, "broken .* passed", "Commit "+head+" can be released.")
@@ -36,7 +36,7 @@ func TestReleaseCheck_Durations(t *testing.T) {
 }
 
 // Each of the two suites ends only when the other one has begun.
-func TestReleaseCheck_Lanes(t *testing.T) {
+func TestReleaseCheck_Tracks(t *testing.T) {
 	c := newClone(t, "writer a 3 - timeout 1m tee bin/pipe </dev/null", last, "reader b 4 - timeout 1m cat bin/pipe")
 	c.want(0, "mkfifo bin/pipe")
 	c.want(0, check, "writer a .* passed", "reader b .* passed", "all .* 5m 3 of 3 passed")
@@ -113,12 +113,12 @@ func TestReleaseCheck_Interrupt(t *testing.T) {
 func TestReleaseSuites(t *testing.T) {
 	makefiles := source(t, "Makefile") + source(t, "scripts/suites.mk")
 	nightly := matrix(t, "nightly", "target")
-	lanes := map[string]int{}
+	tracks := map[string]int{}
 	for _, line := range regexp.MustCompile(`(?m)^\w.*`).FindAllString(source(t, "scripts/release-suites.txt"), -1) {
 		fields := strings.Fields(line)
 		minutes, err := strconv.Atoi(fields[2])
 		must(t, err)
-		lanes[fields[1]] += minutes
+		tracks[fields[1]] += minutes
 		if fields[4] != "make" {
 			continue
 		}
@@ -135,12 +135,12 @@ func TestReleaseSuites(t *testing.T) {
 			}
 		}
 	}
-	if len(lanes) != 2 {
-		t.Errorf("the lanes are %v, want one for each of two cores", lanes)
+	if len(tracks) != 2 {
+		t.Errorf("the tracks are %v, want one for each of two cores", tracks)
 	}
-	for lane, minutes := range lanes {
+	for track, minutes := range tracks {
 		if minutes >= 120 {
-			t.Errorf("the lane %s is planned for %d minutes, want under two hours", lane, minutes)
+			t.Errorf("the track %s is planned for %d minutes, want under two hours", track, minutes)
 		}
 	}
 }
