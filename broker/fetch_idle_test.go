@@ -62,7 +62,8 @@ func (f *tailer) take() (bytes int) {
 	return bytes
 }
 
-// postAndWait sends a Fetch, and returns when it waits for records or has been answered.
+// postAndWait sends a Fetch, and returns when it waits for records or has been answered. It can also return
+// earlier, because the broker may count the bytes of the previous response late.
 func postAndWait(p *pipeline, b *Broker, req *kmsg.FetchRequest) {
 	p.t.Helper()
 	waits, sent := b.Store().Metrics().FetchWaits, b.sent.Load()
@@ -313,7 +314,9 @@ func TestFetch_TopicDeletedDuringWait(t *testing.T) {
 	req.Version, req.Topics[0].TopicID, req.MinBytes = fetchByID, topic.ID, 1000
 	roundTrip[kmsg.Response](p, req)
 	req.MaxWaitMillis = 3_600_000
-	postAndWait(p, b, req)
+	waits := b.Store().Metrics().FetchWaits
+	p.post(req)
+	until(t, "the Fetch waits", func() bool { return b.Store().Metrics().FetchWaits > waits })
 	if err := b.Store().DeleteTopic(t.Context(), "orders"); err != nil {
 		t.Fatal(err)
 	}
