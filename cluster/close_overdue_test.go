@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/cluster"
@@ -23,6 +24,7 @@ func TestClose_ReportsOverdueWork(t *testing.T) {
 		}
 		node := open(t, o)
 		check(node.Lead(t.Context(), func(ctx context.Context, store *oncelog.Store) error {
+			check(store.AlterTopic(ctx, "orders", oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionAge: time.Hour}))
 			_, err := must(store.NewProducer(ctx, oncelog.ProducerOptions{})).SendAndWait(ctx, "orders", oncelog.Message{Value: []byte("second")})
 			return err
 		}))
