@@ -106,7 +106,7 @@ bytes in a new file. The report shows both shares.
 
   quick     the default; takes about five minutes, with rounds of one second
   standard  takes up to half an hour, with more rounds and more data
-  nvme      takes up to two hours, and needs a fast disk with 68 GiB of free space
+  nvme      takes up to two hours, and needs a fast disk with 68 GiB free
 
 A row is marked noisy if its rounds differ by more than 25%, if it has fewer
 than three rounds, or if other programs use more than a fifth of the processors.
