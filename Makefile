@@ -21,6 +21,8 @@ MANYCORES ?= 0
 BENCH ?= .
 COUNT ?= 1
 BENCHTIME ?= 1s
+# make race: -short leaves out the slow tests.
+RACEFLAGS ?=
 # make run: -short makes it take a second.
 RUNFLAGS ?=
 # With this flag, all clones share what Go has compiled. Empty: stack traces have the full paths.
@@ -54,7 +56,7 @@ lint: vet tidy ## gofmt, vet, go.mod, import order, the patches of seeded bugs, 
 	$(GO) test -vet=off -tags $(TAGS) -count=1 ./internal/test/lint
 
 race: ## all tests under the race detector, and those of the write path again with 64 processors
-	@GO="$(GO)" ./scripts/test.sh race "$(TAGS)" $(PKG)
+	@GO="$(GO)" RACEFLAGS='$(RACEFLAGS)' ./scripts/test.sh race "$(TAGS)" $(PKG)
 
 sim: bugs ## the simulators, with random histories for SIMTIME (10m) in all, and with their seeded bugs
 	@GO="$(GO)" SIMBUGS=$(SIMBUGS) SHARE=$(SHARE) OVERLAP=$(OVERLAP) MANYCORES=$(MANYCORES) ./scripts/sim.sh "$(TAGS)" $(SIMTIME)

@@ -6,7 +6,8 @@
 #   quick    "make test" leaves out the slow tests, and most suites in internal/test.
 #   sampled  "make test-ci" runs all tests, and the long ones try a sample of their cases (see internal/test/sample).
 #   full     "make test-full" tries all cases, and adds the modules in bench and the short tests of seeded bugs.
-#   race     "make race" uses the race detector, and repeats the write path with 64 processors.
+#   race     "make race" uses the race detector, and repeats the write path with 64 processors. It passes
+#            RACEFLAGS to go test.
 #
 # JOBS is how many packages are compiled or tested at once, and WITHOUT has folders to leave out. With AFTER_QUICK=1, the
 # mode sampled does not repeat what the mode quick has run. The exit status is 1 if a test fails.
@@ -32,7 +33,8 @@ case $mode in
 quick | sampled) ;;
 full) tags+=,allcases ;;
 race)
-	flags+=(-race)
+	read -ra more <<<"${RACEFLAGS:-}"
+	flags+=(-race "${more[@]}")
 	jobs=${JOBS:-$(nproc)}
 	GOGC=100 # The detector multiplies the memory of the heap.
 	without+=" ./internal/test/lint ./internal/test/readme" # They only run other programs.
