@@ -182,6 +182,11 @@ type shortened struct {
 	start int64
 }
 
+// isShortened reports whether the segments of a partition may have records below its start that are to be erased.
+func isShortened(p *partition) bool {
+	return p.log != nil && p.log.Failed() == nil && !p.Internal() && p.log.Frontiers().LogStart > 0
+}
+
 // eraseSegments erases the records below the log starts. With the cleaner disabled it rewrites no
 // segment, and only removes whole ones.
 func (e *eraser) eraseSegments(ctx context.Context) time.Duration {
@@ -212,8 +217,12 @@ func (e *eraser) eraseSegments(ctx context.Context) time.Duration {
 func (e *eraser) finish(ctx context.Context) (isDone bool) {
 	requests := e.requests.Load()
 	isServed := func() bool { return e.served.Load() >= requests }
-	if isServed() || ctx.Err() != nil {
-		return isServed()
+	// The task may not have run yet to find that there is nothing to erase.
+	if isServed() || !slices.ContainsFunc(e.registry.inOrder(), isShortened) {
+		return true
+	}
+	if ctx.Err() != nil {
+		return false
 	}
 	e.takeOver()
 	e.cleaner.Hurry(ctx)
@@ -386,12 +395,12 @@ func (e *eraser) eraseCuts(ctx context.Context) (pause time.Duration) {
 func (e *eraser) shortened() (list []shortened) {
 	erased := map[*log.Log]int64{}
 	for _, p := range e.registry.all() {
-		if p.log == nil || p.log.Failed() != nil || p.Internal() {
+		if !isShortened(p) {
 			continue
 		}
 		if start := p.log.Frontiers().LogStart; start > e.erased[p.log] {
 			list = append(list, shortened{p, start})
-		} else if start > 0 {
+		} else {
 			erased[p.log] = start
 		}
 	}

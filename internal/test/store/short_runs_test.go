@@ -332,21 +332,24 @@ func TestShortRun_EndedContextReportsTheWork(t *testing.T) {
 	})
 }
 
-// The store keeps all records, and has no groups, queues or transactions.
+// The store keeps all records, and has no groups, queues or transactions. With Options.Manual, no background task runs
+// before Close, as on a busy machine.
 func TestShortRun_EndedContextReportsNoAbsentWork(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var left []string
-		o := oncelog.Options{FS: vfs.NewMem(), Events: leftWork(&left)}
-		check(newStore(t, 1, o).Close(t.Context()))
-		for range 2 {
-			s := must(oncelog.Open("data", o))
-			mustAppend(t, s, partition(0), "x")
-			check(s.Close(ended()))
-		}
-		if left != nil {
-			t.Errorf("Close reports %q", left)
-		}
-	})
+	for _, isManual := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			var left []string
+			o := oncelog.Options{FS: vfs.NewMem(), Events: leftWork(&left), Manual: isManual}
+			check(newStore(t, 1, o).Close(t.Context()))
+			for range 2 {
+				s := must(oncelog.Open("data", o))
+				mustAppend(t, s, partition(0), "x")
+				check(s.Close(ended()))
+			}
+			if left != nil {
+				t.Errorf("with Manual: %v, Close reports %q", isManual, left)
+			}
+		})
+	}
 }
 
 func TestShortRun_OwnLogReportsRetention(t *testing.T) {
