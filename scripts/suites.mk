@@ -227,8 +227,9 @@ lint-deploy: ## check the scripts, alerts, compose files, Kubernetes manifest an
 release-check: ## run the suites of a release that have not passed on this commit yet, and print a table: SUITES="sim kill"; empty: all
 	@GO="$(GO)" exec scripts/release-check.sh $(SUITES)
 
+# The compiler is faster with fewer collections.
 release: ## archives for Linux, macOS and Windows in bin/release; then try the one for this machine
 	VERSION=$$($(GO) run -buildvcs=true ./cmd/oncelog version | cut -d ' ' -f 2 | sed 's/^v//') COMMIT_DATE=$$(git log -1 --format=%cI) \
-		COMMIT_SECONDS=$$(git log -1 --format=%ct) TZ=UTC \
+		COMMIT_SECONDS=$$(git log -1 --format=%ct) TZ=UTC GOGC=400 GOMEMLIMIT=2GiB \
 		scripts/tools.sh goreleaser release --clean --config cmd/oncelog/deploy/goreleaser.yaml $(if $(PUBLISH),,--snapshot)
 	GO="$(GO)" scripts/check-archives.sh bin/release
