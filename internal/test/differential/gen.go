@@ -45,6 +45,7 @@ func newModel(members int) *model {
 	}
 	for i := range m.producers {
 		m.producers[i].refused = map[string]bool{}
+		m.producers[i].written = map[string]bool{}
 	}
 	m.producers[0].id, m.producers[1].id = "$txn", "$txn2"
 	return m

@@ -23,10 +23,12 @@ type producer struct {
 	tv2        bool            // it mostly uses the versions of requests that add partitions implicitly
 	next, last map[string]int  // sequences, by partition
 	refused    map[string]bool // partitions that refused a transactional batch, and have taken none since
+	written    map[string]bool // partitions that surely have records of its ongoing transaction
 }
 
-// become takes the identity of an answer.
+// become takes the identity of an answer to a request that may have ended the transaction.
 func (p *producer) become(answer any) {
+	clear(p.written)
 	epoch, _ := at(answer, "ProducerEpoch").(int64)
 	if pid, ok := at(answer, "ProducerID").(string); ok && code(answer) == errorcode.None {
 		p.pid, p.epoch, p.next, p.last = pid, epoch, map[string]int{}, map[string]int{}
@@ -84,14 +86,17 @@ func (p *producer) fill(g *gen, b, stamp object, partition string) *sentBatch {
 func (p *producer) learn(g *gen, b *sentBatch, version int, answer any) {
 	if taken := code(answer) == errorcode.None; b.transactional {
 		p.refused[b.partition] = !taken
+		if b.first >= p.next[b.partition] {
+			p.written[b.partition] = p.written[b.partition] || taken
+		} else if !taken || !p.written[b.partition] { // see sequence-after-refused-retry
+			g.trial.ended = true
+		}
 	} else if taken && p.refused[b.partition] { // see sequence-after-refused-batch
 		g.trial.ended = true
 	}
 	switch code(answer) {
 	case errorcode.None:
 		p.last[b.partition], p.next[b.partition] = p.next[b.partition], max(p.next[b.partition], b.next)
-	case errorcode.InvalidTxnState, errorcode.TransactionAbortable: // see sequence-after-refused-retry
-		g.trial.ended = g.trial.ended || b.transactional && b.first < p.next[b.partition]
 	case errorcode.InvalidRecord, errorcode.InvalidTimestamp, errorcode.MessageTooLarge:
 		byLog := at(answer, "LogStartOffset") != int64(-1) || code(answer) == errorcode.MessageTooLarge
 		g.trial.ended = g.trial.ended || p.id != nil && version >= produceEnlists && byLog
