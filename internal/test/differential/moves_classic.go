@@ -2,6 +2,7 @@ package differential
 
 import (
 	"maps"
+	"reflect"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
 )
@@ -110,6 +111,8 @@ func (g *gen) finishRebalance() {
 
 func (m *member) learnJoin(request object, answer any) any {
 	if code(answer) == errorcode.None {
+		changed := m.changed || !reflect.DeepEqual(request["Protocols"], m.joined["Protocols"])
+		m.changed = changed && at(answer, "Generation") == m.epoch
 		m.id, m.instance, m.joined = at(answer, "MemberID"), request["InstanceID"], request
 		m.leads = at(answer, "LeaderID") == m.id
 		m.advance(at(answer, "Generation"))

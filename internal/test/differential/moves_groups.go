@@ -25,6 +25,7 @@ type member struct {
 	pending  bool   // it has not yet acknowledged these partitions
 	joined   object // the last JoinGroup of a classic member that succeeded
 	leads    bool   // it is the leader of a classic group
+	changed  bool   // it has joined with other protocols, and that began no generation
 }
 
 func (g *gen) member() *member {

@@ -1,6 +1,7 @@
 package differential
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
@@ -23,6 +24,10 @@ func (g *gen) committer(group string) object {
 		request := m.request(g, object{"Group": group})
 		if request["Generation"] == -1 {
 			g.anchor(group)
+		}
+		isEarlier := m.previous != nil && request["Generation"] == m.previous
+		if isEarlier && g.consumers && !g.trial.run.Shares { // see commit-with-earlier-epoch
+			request["Generation"] = 1000
 		}
 		return request
 	}
@@ -96,7 +101,8 @@ func fetchOffsets(g *gen) {
 }
 
 func deleteOffsets(g *gen) {
-	if g.trial.groupState() == preparing { // Kafka has the subscriptions of the last generation, oncelog those of the members
+	changed := slices.ContainsFunc(g.members, func(m member) bool { return m.changed })
+	if changed || g.trial.groupState() == preparing { // see delete-offsets-of-replaced-member
 		return
 	}
 	g.ask("OffsetDelete", object{"Group": g.group(), "Topics": g.byTopic(false, func(_ string, i int) any { return object{"Partition": i} })})

@@ -60,8 +60,9 @@ func (p *producer) stamp(g *gen) object {
 type sentBatch struct {
 	partition     string
 	transactional bool
-	first         int // its sequence
-	next          int // the sequence after it
+	isAhead       bool // its epoch is above the producer's
+	first         int  // its sequence
+	next          int  // the sequence after it
 }
 
 // fill makes a batch the producer's next one for a partition, or a retry.
@@ -78,7 +79,8 @@ func (p *producer) fill(g *gen, b, stamp object, partition string) *sentBatch {
 	if _, ancient := b["time"].(int); ancient && g.trial.sequence.restart > 0 { // see old-timestamp-and-restart
 		delete(b, "time")
 	}
-	return &sentBatch{partition, b["transactional"] == true, sequence, sequence + b["records"].(int)}
+	epoch, _ := b["epoch"].(int64)
+	return &sentBatch{partition, b["transactional"] == true, epoch > p.epoch, sequence, sequence + b["records"].(int)}
 }
 
 // learn takes the answer to a batch. If a request that adds partitions implicitly has a batch that
@@ -86,7 +88,9 @@ func (p *producer) fill(g *gen, b, stamp object, partition string) *sentBatch {
 func (p *producer) learn(g *gen, b *sentBatch, version int, answer any) {
 	if taken := code(answer) == errorcode.None; b.transactional {
 		p.refused[b.partition] = !taken
-		if b.first >= p.next[b.partition] {
+		if b.isAhead && !taken { // see sequence-after-later-epoch
+			g.trial.ended = true
+		} else if b.first >= p.next[b.partition] {
 			p.written[b.partition] = p.written[b.partition] || taken
 		} else if !taken || !p.written[b.partition] { // see sequence-after-refused-retry
 			g.trial.ended = true
