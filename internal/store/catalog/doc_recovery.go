@@ -54,8 +54,8 @@ package catalog
 //
 // This applies to every partition that is not recovered, even if it is only missing or unreadable. Startup, Reopen,
 // verify and repair all judge it by that entry, and a backup gets both files. Slots of oncelog.tail from before a
-// reboot are not kept. If only such a slot contradicts the base offset or the leader epoch of the log's last batch, the
-// next startup therefore accepts the partition. No checksum covers those fields; see doc_recovery.go in package log.
+// reboot are not kept. That is a known fault: if only such a slot shows that the last batch of a compacted log has a
+// wrong base offset, the next startup accepts the partition. The history 1861726234274373687 of txnsim fails on this.
 //
 // The reverse does not hold: a partition that was accepted can be refused later, because a startup after a crash reads
 // more of its log.

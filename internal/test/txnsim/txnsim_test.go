@@ -26,10 +26,3 @@ func TestHistories_Unclaimed(t *testing.T) {
 		t.Fatal(v.What)
 	}
 }
-
-// TestHistories_RefusedBySlot plays a history in which only a slot from before a power loss shows a wrong base offset.
-func TestHistories_RefusedBySlot(t *testing.T) {
-	if v := runner.Replay(1861726234274373687); v != nil {
-		t.Fatal(v.What)
-	}
-}

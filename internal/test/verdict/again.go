@@ -150,11 +150,6 @@ func (r *run) compare(s Store, partitions []topic.Partition) error {
 			was.refusal = now[tp].refusal
 			r.first[tp] = was
 		}
-		// Startup does not keep such slots.
-		if known && was.isRefusedBySlot() && now[tp].refusal == nil {
-			was.refusal = nil
-			r.first[tp] = was
-		}
 		if known && !was.equal(now[tp]) {
 			return fmt.Errorf("the verdict on %s has changed:\nfirst: %v\nnow:   %v", tp, was, now[tp])
 		}

@@ -2,9 +2,8 @@
 // tests:
 //
 //   - Opening it again gives the same verdict on each partition and the same records, whatever happens in
-//     between, as long as nothing is repaired. Two changes are allowed. A later startup may refuse a
-//     partition for damage that only readers had met. It may accept one whose damage showed only against
-//     a slot of oncelog.tail from before a reboot.
+//     between, as long as nothing is repaired. The one change that is allowed is that a later startup
+//     refuses a partition for damage that only readers had met.
 //   - If it was only left by a crash, verify and repair do not call it damaged.
 //
 // The checks work on copies. The package does not import the catalog, so that the catalog's tests can use

@@ -6,7 +6,6 @@ import (
 	"hash/crc32"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -25,13 +24,6 @@ type outcome struct {
 func (o outcome) equal(p outcome) bool {
 	return (o.refusal == nil) == (p.refusal == nil) && errors.Is(o.refusal, log.ErrCorrupt) == errors.Is(p.refusal, log.ErrCorrupt) &&
 		o.start == p.start && o.end == p.end && o.batches == p.batches && o.sum == p.sum && slices.Equal(o.errors, p.errors)
-}
-
-// isRefusedBySlot reports whether the only evidence of damage is a batch that contradicts the one before it, and that
-// readers do not get. Such a batch is in a slot of oncelog.tail from before a reboot.
-func (o outcome) isRefusedBySlot() bool {
-	damage, ok := errors.AsType[*log.CorruptionError](o.refusal)
-	return ok && segment.Misplaced(damage) && damage.ReadableFrom > damage.Offset && len(o.errors) == 0
 }
 
 func (o outcome) String() string {
