@@ -99,7 +99,7 @@ func (c *Coordinator) firstStart(data *log.Log, config *Config) (int64, error) {
 	case ResetEarliest:
 		return f.LogStart, nil
 	case ResetByDuration: // As in Kafka, this is the answer of ListOffsets, even if that is a marker.
-		offset, err := c.o.Store.OffsetForTime(data.Partition(), max(c.o.Now().Add(-config.ResetAge).UnixMilli(), 0))
+		offset, err := c.o.Store.OffsetForTime(data.Partition(), c.o.Now().Add(-config.ResetAge).UnixMilli())
 		if err != nil || offset >= 0 {
 			return offset, err
 		}

@@ -111,8 +111,11 @@ func (r *rig) wantSearches() {
 			}
 		}
 	}
+	times := []int64{math.MinInt64, 0}
 	for _, e := range all {
-		ms := max(e.Timestamp, 0)
+		times = append(times, e.Timestamp)
+	}
+	for _, ms := range times {
 		want := int64(-1)
 		if i := slices.IndexFunc(all, func(e batch.Record) bool { return e.Timestamp >= ms }); i >= 0 {
 			want = all[i].Offset
@@ -281,4 +284,14 @@ func TestTimestamps_Before1970(t *testing.T) {
 		t.Errorf("retention removes %d segments that were just written: %v", n, err)
 	}
 	r.expect(newest(r.committed, true)[1:])
+}
+
+// TestTimestamps_SearchPassesIndex: a search for a time before 1970 skips nothing because of the time index.
+func TestTimestamps_SearchPassesIndex(t *testing.T) {
+	r := newRig(t, oncelog.TopicConfig{}, manual)
+	large := "a=" + strings.Repeat("x", 5000) // Each batch gets an entry.
+	for _, ms := range []int64{-9000, 1000, -5000, 2000, 3000} {
+		r.produceAt(ms, large)
+	}
+	r.wantSearches()
 }

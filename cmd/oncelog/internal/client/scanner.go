@@ -61,6 +61,16 @@ func (s *Scanner) Partition(tp topic.Partition) scan.Partition {
 	}
 }
 
+// ListedTime returns the timestamp with which ListOffsets finds where a search for a time begins. Negative
+// timestamps have other meanings there, so a search for a time before 1970 begins at the start of the log.
+func ListedTime(ms int64) int64 {
+	const earliest = -2
+	if ms < 0 {
+		return earliest
+	}
+	return ms
+}
+
 // AtTime is Partition(tp).AtTime. A user who may not read the records gets the answer of ListOffsets, with
 // a warning. That offset is never too late.
 func (s *Scanner) AtTime(ctx context.Context, tp topic.Partition, ms, listed, end int64) (int64, error) {
@@ -68,8 +78,11 @@ func (s *Scanner) AtTime(ctx context.Context, tp topic.Partition, ms, listed, en
 	if !errors.Is(err, kerr.TopicAuthorizationFailed) {
 		return offset, err
 	}
-	s.Flags.note(fmt.Sprintf("%s: offset %d may be a transaction marker with older records after it: "+
-		"an exact search by time needs the permission to read the topic", tp, listed))
+	doubt := "may be a transaction marker with older records after it"
+	if ms < 0 {
+		doubt = "is the start, because the broker cannot search for a time before 1970"
+	}
+	s.Flags.note(fmt.Sprintf("%s: offset %d %s: an exact search by time needs the permission to read the topic", tp, listed, doubt))
 	return listed, nil
 }
 
@@ -149,7 +162,7 @@ func (s *Scanner) fetch(ctx context.Context, d *kadm.TopicDetail, partition int3
 
 // RecordOf returns a record of the client library in the form that the records of a batch have.
 func RecordOf(k *kgo.Record) (batch.Record, error) {
-	r := batch.Record{Offset: k.Offset, Timestamp: k.Timestamp.UnixMilli(), Key: k.Key, Value: k.Value}
+	r := batch.Record{Offset: k.Offset, Timestamp: millisOf(k.Timestamp), Key: k.Key, Value: k.Value}
 	if len(k.Headers) == 0 {
 		return r, nil
 	}
@@ -169,4 +182,12 @@ func RecordOf(k *kgo.Record) (batch.Record, error) {
 	records.Next()
 	r.Headers = records.Record().Headers
 	return r, records.Err()
+}
+
+// millisOf returns the timestamp from which the client library has made a record's time. The library multiplies it by
+// a million in 64 bits, which overflows before the year 1678 and after 2262. A million is 5^6 times 2^6, and the odd
+// factor has an inverse. So the result is exact for all times within four million years.
+func millisOf(t time.Time) int64 {
+	const inverse = 0x790fb65668c26139 // of 5^6, modulo 2^64
+	return (t.UnixNano() * inverse) >> 6
 }

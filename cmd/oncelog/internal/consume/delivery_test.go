@@ -97,7 +97,7 @@ func TestParseStartingPoint(t *testing.T) {
 		}
 	}
 	for _, text := range []string{"", "now", "Latest", "-0", "--1", "-1x", "1h", "+1", "1.5", "1e3", " 1",
-		"@", "@-1", "@1s", "9223372036854775808",
+		"@", "@-", "@--1", "@-1262304000", "@1s", "9223372036854775808",
 		"2026-01", "2026-1-2", "2026-01-02 25:04", "2026-13-02T15:04:05Z", "15:04:05Z"} {
 		if got, err := parseStartingPoint(text); err == nil || !strings.Contains(err.Error(), "--from") {
 			t.Errorf("%q: %+v, %v", text, got, err)

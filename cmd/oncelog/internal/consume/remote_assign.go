@@ -159,7 +159,7 @@ func (r *remoteConsumer) listOffsets(ctx context.Context, name string) (
 ) {
 	switch r.from.kind {
 	case startTime:
-		starts, err = r.admin.ListOffsetsAfterMilli(ctx, max(r.from.at, 0), name)
+		starts, err = r.admin.ListOffsetsAfterMilli(ctx, client.ListedTime(r.from.at), name)
 	case startLocal:
 		starts, err = r.admin.ListLocalLogStartOffsets(ctx, name)
 	default:
@@ -173,7 +173,7 @@ func (r *remoteConsumer) listOffsets(ctx context.Context, name string) (
 	if r.until.kind != endTime {
 		return starts, ends, ends, cmp.Or(err, endErr)
 	}
-	untils, untilErr := r.admin.ListOffsetsAfterMilli(ctx, max(r.until.at, 0), name)
+	untils, untilErr := r.admin.ListOffsetsAfterMilli(ctx, client.ListedTime(r.until.at), name)
 	return starts, untils, ends, cmp.Or(err, endErr, untilErr)
 }
 

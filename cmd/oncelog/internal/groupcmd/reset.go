@@ -161,7 +161,8 @@ func (r *reset) parseTarget(flag, value string, stdin io.Reader) (err error) {
 		r.kind = toLatest
 	default:
 		at, isTime, err := ui.ParseOffsetOrTime(value, "earliest, latest, ")
-		if r.kind, r.amount = toOffset, max(at, 0); isTime {
+		r.kind, r.amount = toOffset, at
+		if isTime {
 			r.kind = toTime
 		}
 		return err

@@ -87,7 +87,7 @@ func (e *brokerEditor) offsetsAt(ctx context.Context, times, ends positions) (po
 	byTopic := map[string][]kmsg.ListOffsetsRequestTopicPartition{}
 	for tp, ms := range times {
 		p := kmsg.NewListOffsetsRequestTopicPartition()
-		p.Partition, p.Timestamp = tp.Index, ms
+		p.Partition, p.Timestamp = tp.Index, client.ListedTime(ms)
 		byTopic[tp.Topic] = append(byTopic[tp.Topic], p)
 	}
 	request := kmsg.NewPtrListOffsetsRequest()

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/grouplag"
 	"github.com/oncelog/oncelog/internal/store/scan"
@@ -105,10 +106,10 @@ func (r *reset) searchTimes(ctx context.Context, moves []move) (positions, error
 		switch anchor, err := r.anchor(ctx, &m); {
 		case err != nil:
 			return nil, fmt.Errorf("read %s: %w", m.Partition, err)
-		case anchor.Exists && anchor.Timestamp < 0:
+		case anchor.Exists && anchor.Timestamp == batch.None:
 			return nil, fmt.Errorf("--by: the record at offset %d of %s has no timestamp", anchor.Offset, m.Partition)
 		case anchor.Exists:
-			times[m.Partition] = max(anchor.Timestamp+r.amount, 0)
+			times[m.Partition] = anchor.Timestamp + r.amount
 		}
 	}
 	found, err := r.editor.offsetsAt(ctx, times, ends)

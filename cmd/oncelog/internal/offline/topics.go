@@ -198,7 +198,8 @@ func (t *topicsListing) showTopic(of []placedExtent) {
 		if sum.first == batch.None || e.first != batch.None && e.first < sum.first {
 			sum.first = e.first
 		}
-		sum.last, sum.estimated = max(sum.last, e.last), sum.estimated || e.estimated
+		sum.last = later(sum.last, e.last)
+		sum.estimated = sum.estimated || e.estimated
 	}
 	w.Begin("topic")
 	w.String("topic", of[0].Topic)
@@ -217,8 +218,8 @@ func addExtent(o *ui.Output, e *extent) {
 		o.Int("bytes", e.bytes)
 		o.Int("log_start", e.logStart)
 		o.Int("log_end", e.logEnd)
-		o.Time("first", ui.TimeOf(e.first))
-		o.Time("last", ui.TimeOf(e.last))
+		o.OptionalInt("first_ms", e.first, e.first != batch.None)
+		o.OptionalInt("last_ms", e.last, e.last != batch.None)
 		if e.estimated {
 			o.Bool("estimated", true)
 		}
@@ -236,7 +237,7 @@ func addExtent(o *ui.Output, e *extent) {
 
 // minuteText returns a time in ms to the minute, or "-" for none.
 func minuteText(ms int64) string {
-	if ms < 0 {
+	if ms == batch.None {
 		return "-"
 	}
 	return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04")

@@ -80,10 +80,12 @@ func (r extentReader) read(dir string, start int64) (extent, error) {
 // readEnd finds the last batch, starting with the last segment, which may be empty.
 func (r extentReader) readEnd(e *extent, segments []segment.SegmentFiles) error {
 	e.logEnd = segments[len(segments)-1].Base
-	for i := len(segments) - 1; i >= 0 && e.last == batch.None; i-- {
+	found := false
+	for i := len(segments) - 1; i >= 0 && !found; i-- {
 		f := &segments[i]
 		end, err := r.walk(f, math.MaxInt64, func(b batch.Batch) bool {
-			e.logEnd, e.last = b.NextOffset(), b.MaxTimestamp()
+			found = true
+			e.logEnd, e.last = b.NextOffset(), newestTime(b)
 			return false
 		})
 		if err != nil {
@@ -95,6 +97,29 @@ func (r extentReader) readEnd(e *extent, segments []segment.SegmentFiles) error 
 		}
 	}
 	return nil
+}
+
+// newestTime returns the greatest timestamp of a batch, or batch.None. The header omits times before 1970. Records
+// that cannot be decoded count as having no time, because it takes 'oncelog verify' to check them.
+func newestTime(b batch.Batch) int64 {
+	newest := b.MaxTimestamp()
+	if newest != batch.None {
+		return newest
+	}
+	var records batch.Records
+	defer records.Close()
+	for records.Reset(b); records.Next(); {
+		newest = later(newest, records.Record().Timestamp)
+	}
+	return newest
+}
+
+// later returns the later of two timestamps, each of which may be batch.None.
+func later(a, b int64) int64 {
+	if a == batch.None || (b != batch.None && b > a) {
+		return b
+	}
+	return a
 }
 
 // readStart finds the first batch at or after the log start.

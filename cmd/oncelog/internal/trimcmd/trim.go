@@ -137,7 +137,7 @@ func (t *trim) plan(ctx context.Context) (cuts []cut, err error) {
 	ends, endErr := t.Admin.ListEndOffsets(ctx, t.name)
 	targets := ends
 	if t.isTime {
-		targets, err = t.Admin.ListOffsetsAfterMilli(ctx, max(t.at, 0), t.name)
+		targets, err = t.Admin.ListOffsetsAfterMilli(ctx, client.ListedTime(t.at), t.name)
 	}
 	scanner := client.Scanner{Flags: &t.Broker, Client: t.Client}
 	for _, p := range partitions {

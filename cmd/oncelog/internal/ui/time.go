@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/oncelog/oncelog/batch"
 )
 
 // ErrSeconds is returned for a number after @ that has ten digits, as the output of 'date +%s' has.
@@ -24,10 +26,15 @@ func ParseMillis(text string) (ms int64, ok bool, err error) {
 		return time.Now().Add(d).UnixMilli(), true, nil
 	}
 	if digits, found := strings.CutPrefix(text, "@"); found {
+		digits, isNegative := strings.CutPrefix(digits, "-")
 		if ms, err = ParseDigits(digits); err != nil {
 			return 0, false, fmt.Errorf("%w after the @", err)
 		}
-		if ms >= secondsMin && ms < 10*secondsMin {
+		hasTenDigits := ms >= secondsMin && ms < 10*secondsMin
+		if isNegative {
+			ms = -ms
+		}
+		if hasTenDigits {
 			return 0, false, fmt.Errorf("%w: write @%d000 for %s", ErrSeconds, ms, TimeText(ms*1000))
 		}
 		return ms, true, nil
@@ -95,13 +102,13 @@ func ParseDigits(text string) (int64, error) {
 	return int64(n), nil
 }
 
-// TimeText returns a timestamp in ms as text that --from accepts.
+// TimeText returns a timestamp in ms as text that --from accepts, or "-" for none.
 func TimeText(ms int64) string {
-	if ms < 0 {
+	if ms == batch.None {
 		return "-"
 	}
 	t := time.UnixMilli(ms).UTC()
-	if t.Year() > 9999 {
+	if t.Year() < 0 || t.Year() > 9999 {
 		return fmt.Sprintf("@%d", ms)
 	}
 	return t.Format("2006-01-02T15:04:05.000Z")
@@ -153,7 +160,7 @@ func durationText(d time.Duration) string {
 	return text + rest
 }
 
-// TimeOf returns a time in ms as a time.Time, zero if it is negative.
+// TimeOf returns a time of the broker's clock in ms as a time.Time, zero if it is negative.
 func TimeOf(ms int64) time.Time {
 	if ms < 0 {
 		return time.Time{}
