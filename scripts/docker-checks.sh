@@ -46,6 +46,7 @@ check_image() {
 	local path
 	check "the build copies only the source" has_only_source
 	check "the image prints its version" exits 0 '^oncelog v' docker run --rm oncelog version
+	check "it also takes --version" exits 0 '^oncelog v' docker run --rm oncelog --version
 	check "the image runs a benchmark" quietly docker run --rm oncelog bench append --rounds 1 --length 100ms
 	check "the image serves without arguments" serves anonymous oncelog
 	check "an anonymous volume gets a warning" has_logged anonymous 'lost with the container'
@@ -77,6 +78,8 @@ check_guide() {
 	check "it is healthy" eventually is_healthy
 	for value in apples pears plums; do check "it takes $value" produce localhost:9092 $value; done
 	check "the volume is backed up while it runs" exits 0 sound follow "$guide" 'backup /data'
+	check "the backup is as private as the volume" exits 0 '^700$' stat -c %a backups/today
+	check "a backup in the container gets a warning" exits 0 'is lost with' docker run --rm -v oncelog:/data oncelog backup /data /tmp/today
 	check "it stops cleanly" exits 0 '^0$' bash -c 'docker stop -t 40 CONTAINER >/dev/null && docker wait CONTAINER'
 	check "the volume is damaged" damage pears
 	check "verify finds the damage" exits 1 damaged follow "$guide" 'verify /data'

@@ -69,10 +69,18 @@ umount $data
 start
 check "the records are back without that mount" keeps_records
 
+mkdir /backup
+check "the running broker is backed up" exits 0 copied oncelog backup /var/lib/oncelog /backup/today
+check "the backup is as private as its store" exits 0 '^700$' stat -c %a /backup/today
+systemctl stop oncelog
+check "the guide restores it onto the disk" exits 0 copied follow /backup.md /backup/replaced
+start
+check "the broker serves the restored store" keeps_records
+
 # The units become those of release 0.8.0, in which the operator has edited the command line and the address.
 systemctl stop oncelog
 rm $units/oncelog.{service,socket}.d/guide.conf
-sed -i -e '/^RequiresMountsFor=/d; /^After=time-set/d' -e 's|^ExecStart=.*|& --config /run/credentials/oncelog.service/server.properties|' \
+sed -i -e '/^RequiresMountsFor=/d; /^After=time-set/d; /^StateDirectoryMode=/d' -e 's|^ExecStart=.*|& --config /run/credentials/oncelog.service/server.properties|' \
 	-e '/^Type=/a LoadCredential=server.properties:/etc/oncelog/server.properties' $units/oncelog.service
 sed -i "/^StopWhenUnneeded=/d; /^FreeBind=/d; s/^ListenStream=/&$address:/" $units/oncelog.socket
 printf '[Install]\nWantedBy=sockets.target\n' >>$units/oncelog.socket
@@ -80,12 +88,14 @@ systemctl enable oncelog.socket
 start
 check "the edited units of an earlier release work" keeps_records
 check "the step of release 0.9.0 works" follow /changelog StopWhenUnneeded
-check "the step of the next release works" follow /changelog FreeBind
+check "the step of release 0.10.0 works" follow /changelog FreeBind
+check "the step of the next release works" follow /changelog StateDirectoryMode
 check "the broker serves on after these steps" keeps_records
 systemctl stop oncelog
 check "a stop now closes the socket" eventually is oncelog.socket dead
 begin_boot
 boots "an upgraded server"
+check "its data directory is closed" exits 0 '^700$' stat -c %a $data
 
 # These are the other rows of the guide's table.
 systemctl stop oncelog

@@ -54,6 +54,16 @@ func (s *site) want(status int, pattern, line string) string {
 	return out.String()
 }
 
+// wantPrivate checks that only its owner can open a directory.
+func wantPrivate(t *testing.T, dir string) {
+	t.Helper()
+	info, err := os.Stat(dir)
+	noError(t, err)
+	if mode := info.Mode().Perm(); mode != 0o700 {
+		t.Errorf("%s has the mode %v", dir, mode)
+	}
+}
+
 const threeNodes = " --cluster 1=HOST:19191,2=HOST:19192,3=HOST:19193"
 
 func (s *site) serve(node int, more string) {
@@ -158,6 +168,7 @@ func TestCluster_Life(t *testing.T) {
 	s.want(2, "node 7", "cluster remove 7 --server HOST:19091")
 	s.want(0, `"level":4`, "cluster upgrade --server HOST:19091 -o json")
 	s.want(0, "copy", "backup --peer HOST:19192 --cluster-key DIR/key.pem DIR/copy")
+	wantPrivate(t, filepath.Join(s.dir, "copy"))
 	s.want(2, "key", "backup --peer HOST:19192 DIR/none")
 	s.want(0, `(?s)apples.*pears`, "consume DIR/copy --topic orders")
 

@@ -13,6 +13,8 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 RUN CGO_ENABLED=0 go build -trimpath -pgo=cmd/oncelog/deploy/bench.pgo -ldflags=-s -o /oncelog ./cmd/oncelog && mkdir /empty
+WORKDIR /closed
+RUN install -d -m 700 data var/lib/kafka/data tmp/kafka-logs tmp/kraft-combined-logs bitnami/kafka/data kafka/data
 
 FROM scratch
 COPY --from=build /oncelog /oncelog
@@ -27,6 +29,8 @@ COPY --from=build --chown=65532:65532 /empty /tmp/kafka-logs
 COPY --from=build --chown=65532:65532 /empty /tmp/kraft-combined-logs
 COPY --from=build --chown=65532:65532 /empty /bitnami/kafka/data
 COPY --from=build --chown=65532:65532 /empty /kafka/data
+# A backup gets the mode of its data directory. COPY keeps the mode only of the directories below its source.
+COPY --from=build --chown=65532:65532 /closed /
 USER 65532:65532
 VOLUME /data
 EXPOSE 9092 9644

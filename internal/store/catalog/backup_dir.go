@@ -21,7 +21,7 @@ import (
 
 // backupDir is the directory that a backup or a restore is written to. A new directory gets its name
 // only when the copy is complete and durable. An existing one may be a mount point, so it is filled where
-// it is, and keeps its owner and permissions. Until the end both have a manifest that marks them as incomplete.
+// it is, and keeps its owner and its group. Until the end both have a manifest that marks them as incomplete.
 type backupDir struct {
 	fs     vfs.FS
 	source string      // the data directory; "" if that is on another node
@@ -40,6 +40,15 @@ type backupDir struct {
 	lock    *datadir.Lock // on partial
 }
 
+// privateMode is that of a copy whose store is elsewhere. The permissions of that store are unknown.
+const privateMode = 0o700
+
+// othersAccess has the permissions of the users that are neither the owner nor in the group.
+const othersAccess = 0o007
+
+// IsClosed reports whether a directory with this mode admits only its owner and its group.
+func IsClosed(mode fs.FileMode) bool { return mode&othersAccess == 0 }
+
 // PartialSuffix ends the name of the directory that a snapshot is written to if its target does not
 // exist. It is renamed when the snapshot is complete and durable.
 const PartialSuffix = ".partial"
@@ -51,7 +60,7 @@ var ErrSnapshotTarget = errors.New("oncelog: no place for a snapshot")
 // WriteCopy makes a new directory as Snapshot does, for a store that is elsewhere. write fills the
 // locked directory partial.
 func WriteCopy(fsys vfs.FS, dir string, write func(partial string, lock *datadir.Lock) error) error {
-	d := &backupDir{fs: fsys, mode: 0o755, member: true}
+	d := &backupDir{fs: fsys, mode: privateMode, member: true}
 	return d.create("a node", dir, func() error {
 		if err := write(d.partial, d.lock); err != nil {
 			return err
@@ -215,7 +224,19 @@ func (d *backupDir) takeExisting() error {
 		return errors.Join(err, lock.Undo())
 	}
 	d.lock = lock
+	d.closeExisting()
 	return nil
+}
+
+// closeExisting closes an existing target of a backup to other users, if a new one would be closed. The backup goes on
+// if that fails, because a mount point may have another owner or no permissions. The command then warns.
+func (d *backupDir) closeExisting() {
+	if d.restores || !IsClosed(d.mode) {
+		return
+	}
+	if info, err := d.fs.Stat(d.path); err == nil && !IsClosed(info.Mode()) {
+		_ = vfs.Chmod(d.fs, d.path, info.Mode()&^othersAccess)
+	}
 }
 
 // begin marks the directory as incomplete, and removes what an earlier attempt or an unused store has left.

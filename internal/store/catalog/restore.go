@@ -38,7 +38,7 @@ type Restored struct {
 
 // Write makes the store in a new or empty directory, as Snapshot does. from names the source in errors.
 func (r *Restoration) Write(ctx context.Context, from, dir string) error {
-	d := &backupDir{fs: r.FS, mode: 0o755, restores: true}
+	d := &backupDir{fs: r.FS, mode: privateMode, restores: true}
 	return d.create(from, dir, func() error {
 		if err := r.prepare(d.partial); err != nil {
 			return err

@@ -454,13 +454,13 @@ func TestSnapshot_Permissions(t *testing.T) {
 	dir := t.TempDir()
 	o := on(vfs.Machine())
 	o.Dir = filepath.Join(dir, "data")
-	if err := errors.Join(os.Mkdir(o.Dir, 0o700), os.Mkdir(filepath.Join(dir, "there"), 0o750)); err != nil {
+	if err := errors.Join(os.Mkdir(o.Dir, 0o700), os.Mkdir(filepath.Join(dir, "there"), 0o750), os.Mkdir(filepath.Join(dir, "open"), 0o755)); err != nil {
 		t.Fatal(err)
 	}
 	c := mustOpen(t, o)
 	defer mustClose(t, c)
 	mustCreate(t, c, "a", TopicConfig{})
-	for name, want := range map[string]os.FileMode{"new": 0o700, "there": 0o750} {
+	for name, want := range map[string]os.FileMode{"new": 0o700, "there": 0o750, "open": 0o750} {
 		_, err := c.Snapshot(t.Context(), filepath.Join(dir, name))
 		if err != nil {
 			t.Fatal(err)

@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"os"
 	"path/filepath"
 
 	"github.com/spf13/cobra"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/volume"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/store/datadir"
@@ -68,6 +71,7 @@ func (b *backup) run(ctx context.Context) error {
 	if err != nil {
 		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
 	}
+	b.checkPlace()
 	refused := b.show(made)
 	b.showTiered(ctx)
 	if err := b.Out.Flush(); err != nil {
@@ -77,6 +81,26 @@ func (b *backup) run(ctx context.Context) error {
 		return &ui.ExitError{Code: ui.ExitDamaged, Err: fmt.Errorf("%d of %d partitions are damaged: they are copied as they are, the others are in order", refused, len(made))}
 	}
 	return b.checkTorn()
+}
+
+// checkPlace warns if the finished copy will not last, or is less private than its store.
+func (b *backup) checkPlace() {
+	warnIfVolatile(b.Stderr, b.to)
+	copied, err := b.fs.Stat(b.to)
+	if err != nil || b.dir == "" {
+		return
+	}
+	source, err := b.fs.Stat(b.dir)
+	if err == nil && catalog.IsClosed(source.Mode()) && !catalog.IsClosed(copied.Mode()) {
+		ui.Note(b.Stderr, "other users can read %s, because its permissions cannot be changed; close it, or a directory above it", b.to)
+	}
+}
+
+// warnIfVolatile warns if a store that a command has written ends with the machine or container.
+func warnIfVolatile(stderr io.Writer, dir string) {
+	if warning := volume.Warning(os.DirFS("/"), dir); warning != "" {
+		ui.Note(stderr, "%s", warning)
+	}
 }
 
 // copy copies the directory.

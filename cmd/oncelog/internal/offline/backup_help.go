@@ -26,9 +26,11 @@ older records from the same bucket, as long as the original keeps them there.
 The command lists the partitions that have such records.
 
 TO must not exist, or be empty. It may be a mount point with lost+found, and
-keeps its owner. A new directory gets the permissions of DIR. What was written
-is removed if the backup fails or Ctrl-C stops it. Damaged partitions are copied
-as they are, and named.
+keeps its owner, which the copied files get too. A new directory gets the
+permissions of DIR, and with --peer only its owner can open it. An existing one
+is closed to other users if a new one would be. What was written is removed if
+the backup fails or Ctrl-C stops it. Damaged partitions are copied as they are,
+and named.
 
 Records that are deleted during the backup are still copied, and their space is
 freed afterwards. On a full disk they are deleted immediately, and the backup
@@ -47,6 +49,5 @@ const backupExamples = `  oncelog backup /var/lib/kafka/data /backup/2026-12-24
   # check it: everything is read and compared
   oncelog verify /backup/2026-12-24
 
-  # restore it, with Kafka or the program stopped
-  mv /var/lib/kafka/data /var/lib/kafka/data.old
-  cp -r /backup/2026-12-24 /var/lib/kafka/data`
+  # restore it: stop the broker, move all files out of its directory, and run
+  oncelog backup --no-links /backup/2026-12-24 /var/lib/kafka/data`

@@ -114,6 +114,7 @@ func (b *backup) checkTorn() error {
 
 // showCopy writes the sums of a copy that a node has given.
 func (b *backup) showCopy(ctx context.Context) error {
+	b.checkPlace()
 	store, err := oncelog.Open(b.to, oncelog.Options{ReadOnly: true})
 	if err != nil {
 		return fmt.Errorf("the copy is complete, but: %w", err)

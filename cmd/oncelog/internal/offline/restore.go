@@ -108,6 +108,7 @@ func (r *restore) restore(ctx context.Context, b bucket.Bucket, dir string) erro
 	case err != nil:
 		return err
 	}
+	warnIfVolatile(r.Stderr, dir)
 	w := r.Out
 	for _, f := range findings {
 		partition := ""

@@ -36,7 +36,8 @@ A row is printed for each difference between the point and the bucket:
 
 DIR must not exist, or have no store in it. It may be a mount point, and keeps
 its owner, which the restored files get too. Entries such as lost+found stay.
-What was written is removed if the restore fails or Ctrl-C stops it.
+Only its owner can open a new directory. What was written is removed if the
+restore fails or Ctrl-C stops it.
 Credentials come from the same places as for 'oncelog serve'. Read access is
 enough, but only with write access does a running original keep the point for as
 long as the restore takes.
@@ -44,12 +45,12 @@ long as the restore takes.
 Exit status: 0 done, 1 a restore point is damaged, 2 nothing was restored (no
 access, no space, wrong usage), or stopped.`
 
-const restoreExamples = `  oncelog restore s3://history/prod /var/lib/oncelog
-  oncelog serve --data /var/lib/oncelog --tier s3://history/prod
+const restoreExamples = `  oncelog restore s3://history/prod /srv/oncelog
+  oncelog serve --data /srv/oncelog --tier s3://history/prod
 
   # go back to an earlier point
   oncelog restore --list s3://history/prod
-  oncelog restore --point 1042-5c0f31d7 s3://history/prod /var/lib/oncelog
+  oncelog restore --point 1042-5c0f31d7 s3://history/prod /srv/oncelog
 
   # delete what the bucket has of a store that will never run again
   oncelog restore --forget 3f9a1c07d2b8e645 --apply s3://history/prod`

@@ -2,9 +2,11 @@ package serve
 
 import (
 	"encoding/json"
+	"maps"
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -86,6 +88,23 @@ func TestDeploy_AdvisedDirectories(t *testing.T) {
 	for _, dir := range kafkaVolumes {
 		if !strings.Contains(string(content), "--chown=65532:65532 /empty "+dir+"\n") {
 			t.Errorf("the image lacks %s", dir)
+		}
+	}
+}
+
+// TestDeploy_ClosedDirectories: a backup gets the mode of the data directory, and not that of the parent that hides it.
+func TestDeploy_ClosedDirectories(t *testing.T) {
+	unit, err := os.ReadFile("../../deploy/oncelog.service")
+	mustSucceed(t, err)
+	if !strings.Contains(string(unit), "\nStateDirectoryMode=0700\n") {
+		t.Error("the unit leaves its data directory open")
+	}
+	image, err := os.ReadFile("../../deploy/Dockerfile")
+	mustSucceed(t, err)
+	closed := strings.Fields(regexp.MustCompile(`install -d -m 700 .*`).FindString(string(image)))
+	for _, dir := range append(slices.Collect(maps.Values(kafkaVolumes)), "/data") {
+		if !slices.Contains(closed, dir[1:]) {
+			t.Errorf("the image leaves %s open", dir)
 		}
 	}
 }

@@ -12,13 +12,14 @@ import (
 	"testing/fstest"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/volume"
 )
 
 // containerWith returns the root directory of a container with volumes, each given as "SOURCE POINT". ID stands for a random id.
 func containerWith(volumes ...string) fs.FS {
 	mounts := "1 0 0:9 / / rw - overlay overlay rw\n"
-	for _, volume := range volumes {
-		mounts += fmt.Sprintf("2 1 8:1 %s rw master:1 - ext4 /dev/sda1 rw\n", strings.ReplaceAll(volume, "ID", strings.Repeat("5e", 32)))
+	for _, v := range volumes {
+		mounts += fmt.Sprintf("2 1 8:1 %s rw master:1 - ext4 /dev/sda1 rw\n", strings.ReplaceAll(v, "ID", strings.Repeat("5e", 32)))
 	}
 	return fstest.MapFS{"proc/self/mountinfo": {Data: []byte(mounts)}}
 }
@@ -53,7 +54,7 @@ func TestVolumes_Temporary(t *testing.T) {
 func TestVolumes_Warnings(t *testing.T) {
 	const lost, unused = "lost with the container", "is not used"
 	link := filepath.Join(t.TempDir(), "link")
-	target := resolved(t.TempDir())
+	target := volume.Resolved(t.TempDir())
 	mustSucceed(t, os.Symlink(target, link))
 	for _, c := range []struct {
 		dir     string // "": the default, which is /data
@@ -87,6 +88,15 @@ func TestVolumes_Warnings(t *testing.T) {
 		if !matches {
 			t.Errorf("%s with %q: got the warnings %q, want %q", s.dir, c.volumes, s.warnings, c.want)
 		}
+	}
+}
+
+func TestVolumes_TemporaryBucket(t *testing.T) {
+	s := &serving{dir: "/data"}
+	s.tier.URL = "file:///history/shop"
+	s.checkVolumes(containerWith("/v /data", anonymousVolume+" /history"))
+	if len(s.warnings) != 1 || !strings.Contains(s.warnings[0], "the bucket /history/shop is lost") {
+		t.Errorf("got the warnings %q", s.warnings)
 	}
 }
 
