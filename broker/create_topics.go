@@ -183,17 +183,18 @@ func (c *call) requested(t *kmsg.CreateTopicsRequestTopic) (s topicconfig.Settin
 		}
 		s.Placement = c.placement(topicconfig.Placement{Factor: len(assigned[0])}).with(0, assigned...)
 	}
-	errFactor := refusal.New(errorcode.InvalidReplicationFactor,
-		fmt.Sprintf("replication factor %d is not possible: there are %d brokers", s.Factor,
-			len(c.topology.brokerIDs())))
+	brokers := len(c.topology.brokerIDs())
 	switch n := c.partitionsOf(t); {
 	case s.Factor < 1:
-		return s, errFactor
+		return s, refusal.New(errorcode.InvalidReplicationFactor,
+			fmt.Sprintf("replication factor %d is not possible: a topic has one replica at least", s.Factor))
 	case n < 1:
 		return s, refusal.New(errorcode.InvalidPartitions,
 			fmt.Sprintf("%d partitions are not possible: a topic has one at least", n))
-	case s.Factor > len(c.topology.brokerIDs()) && !c.options.AnyReplication:
-		return s, errFactor
+	case s.Factor > brokers && !c.options.AnyReplication:
+		return s, refusal.New(errorcode.InvalidReplicationFactor,
+			fmt.Sprintf("replication factor %d is not possible: the number of brokers is %d; "+
+				"lower the factor, or start oncelog with --any-replication, which accepts it and adds no copy", s.Factor, brokers))
 	}
 	return s, nil
 }

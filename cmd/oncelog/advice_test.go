@@ -2,11 +2,13 @@ package main
 
 import (
 	"encoding/csv"
+	"io"
 	"net"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/oncelog/oncelog/broker/brokertest"
@@ -82,6 +84,50 @@ func TestRemedies_OfClients(t *testing.T) {
 	stopped := shop{t, "--server=" + closed.Addr().String()}
 	for _, line := range []string{"topic list", "cluster status"} { // A wait for the timeout would outlast the test.
 		stopped.want(2, "Check the address in --server", line+" WHERE --timeout 24h")
+	}
+}
+
+// TestRemedies_WithoutAnswer: a listener that wants a password may end or ignore the connection in any way.
+func TestRemedies_WithoutAnswer(t *testing.T) {
+	t.Parallel()
+	guarded, _, _ := guardedShop(t)
+	listen := func(serve func(*net.TCPConn)) string {
+		l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+		noError(t, err)
+		var wg sync.WaitGroup
+		t.Cleanup(wg.Wait)
+		t.Cleanup(func() { l.Close() })
+		wg.Go(func() {
+			for conn, err := l.AcceptTCP(); err == nil; conn, err = l.AcceptTCP() {
+				serve(conn)
+				conn.Close()
+			}
+		})
+		return l.Addr().String()
+	}
+	resets := listen(func(conn *net.TCPConn) {
+		_, _ = conn.Read(make([]byte, 1))
+		_ = conn.SetLinger(0)
+	})
+	silent := listen(func(conn *net.TCPConn) { _, _ = io.Copy(io.Discard, conn) })
+	for _, address := range []string{guarded.Addrs()[1], resets, silent} {
+		for _, line := range []string{"cluster status"} {
+			got := failure(t, strings.Fields(line+" --timeout 50ms --server "+address)...)
+			if strings.Count(got, "--client-config") != 1 {
+				t.Errorf("%s must name --client-config once: %s", line, got)
+			}
+		}
+	}
+}
+
+func TestRemedies_OfHabitsFromKafka(t *testing.T) {
+	t.Parallel()
+	s := shop{t, "--server=" + brokertest.Start(t).Addr()}
+	s.want(2, "--any-replication", "topic create orders WHERE --replicas 3")
+	s.want(0, "", "topic create orders WHERE --partitions 3")
+	s.want(2, "has no partition 7: --partition takes 0 to 2", "produce WHERE --topic orders --partition 7", s.save("apples\n"))
+	if got := failure(t, "serve", "server.properties"); !strings.Contains(got, "--config server.properties") {
+		t.Error(got)
 	}
 }
 

@@ -7,7 +7,8 @@ import (
 
 // withImageCommand lets the container image run any command. Its entry point is serve with flags that begin with
 // --default-, and the runtime appends the user's arguments. If the first of those is no flag, it names a command,
-// which gets none of the defaults unless it is serve itself. Any other command line is returned as it is.
+// which gets none of the defaults unless it is serve itself. --version counts as a command. Any other command line is
+// returned as it is.
 //
 // An entry point without serve would break the containers that pass only flags, as the Kubernetes manifest does.
 func withImageCommand(args []string) []string {
@@ -22,7 +23,10 @@ func withImageCommand(args []string) []string {
 		first++
 	}
 	hasDefaults := first > 1
-	if !hasDefaults || first >= len(args) || strings.HasPrefix(args[first], "-") {
+	if !hasDefaults || first >= len(args) {
+		return args
+	}
+	if strings.HasPrefix(args[first], "-") && args[first] != "--version" {
 		return args
 	}
 	if args[first] == "serve" {

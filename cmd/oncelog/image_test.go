@@ -18,6 +18,7 @@ func entryPoint(t *testing.T) (args []string) {
 func TestImage_RunsCommands(t *testing.T) {
 	for line, want := range map[string]string{
 		"version":              "oncelog v",
+		"--version":            "oncelog v",
 		"help verify":          "oncelog verify",
 		"topic list --help":    "oncelog topic list",
 		"verfy /data":          "did you mean 'oncelog verify'",

@@ -41,8 +41,8 @@ func lockedError(name string, h holder) error {
 	var who string
 	switch {
 	case h.pid == os.Getpid() && !h.foreign: // The first process of every container has the id 1.
-		who = fmt.Sprintf("by this process (%d), which has it open already, or by one with the same id in another container; "+
-			"stop that container first", h.pid)
+		who = fmt.Sprintf("by this process (%d), which has it open already; close that store or log first, or share it. "+
+			"If a process with the same id in another container has it, stop that container", h.pid)
 	case h.pid > 0 && h.foreign:
 		who = fmt.Sprintf("by process %d, another program such as Apache Kafka; stop it first", h.pid)
 	case h.pid > 0:

@@ -26,7 +26,7 @@ func TestLockInOneProcess(t *testing.T) {
 		for range 2 {
 			_, err = fsys.Lock(name)
 			wantErr(t, err, ErrLocked)
-			wantText(t, err, name, "by this process", strconv.Itoa(os.Getpid()), "another container")
+			wantText(t, err, name, "by this process", strconv.Itoa(os.Getpid()), "close that store", "another container")
 		}
 		other, err := fsys.Lock(filepath.Join(dir, "other"))
 		must(t, err)

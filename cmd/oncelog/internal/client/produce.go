@@ -274,6 +274,10 @@ func (p *producing) sendAll(ctx context.Context, in io.Reader) (err error) {
 
 // explain returns the error for a record that the broker has not stored.
 func (p *producing) explain(err error) error {
+	var chosen, count int // The client library has no type for this error.
+	if n, _ := fmt.Sscanf(err.Error(), "invalid record partitioning choice of %d from %d", &chosen, &count); n == 2 {
+		return fmt.Errorf("topic %q has no partition %d: --partition takes 0 to %d", p.topic, chosen, count-1)
+	}
 	err = p.broker.Explain(err)
 	// These are the words of oncelog and of Kafka.
 	lacksKey := strings.Contains(err.Error(), "null key") || strings.Contains(err.Error(), "without key")

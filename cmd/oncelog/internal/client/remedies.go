@@ -2,6 +2,7 @@ package client
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -15,9 +16,24 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
+// inProperties says where the settings of a connection are.
+const inProperties = " in the file of --client-config, or in the profile"
+
+// checkProtocol is the remedy for a port that does not answer as the client expects.
+const checkProtocol = "Check that the port is one for Kafka's clients, and check security.protocol" + inProperties
+
+// ExplainUnanswered is Explain for the failure of a command's first request, which always gets a remedy. A listener
+// that wants TLS or a password may close the connection, reset it, or stay silent.
+func (f *Flags) ExplainUnanswered(err error) error {
+	_, isAnswer := errors.AsType[*kerr.Error](err)
+	if err == nil || isAnswer || errors.Is(err, context.Canceled) || has[*url.Error](err) || f.remedy(err) != "" {
+		return f.Explain(err)
+	}
+	return fmt.Errorf("%w\n%s", err, checkProtocol)
+}
+
 // remedy returns what the user can do about a failed connection or a refusal by ACLs, or "" for other errors.
 func (f *Flags) remedy(err error) string {
-	const inProperties = " in the file of --client-config, or in the profile"
 	network, isNetwork := errors.AsType[*net.OpError](err)
 	isDial := isNetwork && network.Op == "dial"
 	switch {
@@ -30,7 +46,7 @@ func (f *Flags) remedy(err error) string {
 	case has[x509.HostnameError](err):
 		return "The host in " + f.chosen.serversOrigin + ", and the one that the broker advertises, must be in its certificate"
 	case has[tls.RecordHeaderError](err), has[*kgo.ErrFirstReadEOF](err):
-		return "Check that the port is one for Kafka's clients, and check security.protocol" + inProperties
+		return checkProtocol
 	case errors.Is(err, kerr.SaslAuthenticationFailed), errors.Is(err, kerr.UnsupportedSaslMechanism):
 		return "Check sasl.mechanism and the credentials" + inProperties
 	case isDial && f.connected.Load():

@@ -73,8 +73,9 @@ func (o *operator) askAll(ctx context.Context) error {
 	if i := slices.IndexFunc(errs, isAnswer); i >= 0 {
 		return errs[i]
 	}
-	return fmt.Errorf("ask %s: %w\n--server takes the address of --listen of a node that runs, not the one in --cluster. "+
+	err := fmt.Errorf("ask %s: %w\n--server takes the address of --listen of a node that runs, not the one in --cluster. "+
 		"A node without a majority answers only users who need no stored password or ACL; its /health needs no user", o.flags.Servers(), errors.Join(errs...))
+	return o.flags.ExplainUnanswered(err)
 }
 
 // isAnswer reports whether an error comes from a broker, so that asking again does not help.

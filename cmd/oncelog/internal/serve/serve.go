@@ -24,6 +24,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/basics/invariant"
+	"github.com/oncelog/oncelog/internal/basics/text"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -35,7 +36,7 @@ func NewCommand() *cobra.Command {
 		Short:   "Run a broker for Kafka clients",
 		Long:    serveHelp,
 		Example: serveExamples,
-		Args:    ui.Usage(cobra.NoArgs),
+		Args:    refuseArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			s, err := configure(&line, cmd.Flags(), os.Environ())
 			if err != nil {
@@ -57,6 +58,17 @@ func NewCommand() *cobra.Command {
 	ui.CompleteChoices(cmd, "log-format", "text", "json")
 	ui.CompleteChoices(cmd, "durability", "fsync", "os")
 	return cmd
+}
+
+// refuseArguments names --config if the argument is a file, which is how Kafka gets its properties.
+func refuseArguments(cmd *cobra.Command, args []string) error {
+	for _, name := range args {
+		info, err := os.Stat(name)
+		if strings.HasSuffix(name, ".properties") || (err == nil && info.Mode().IsRegular()) {
+			return ui.UsageError(cmd, fmt.Errorf("a file of properties needs a flag: write --config %s", text.ShellWord(name)))
+		}
+	}
+	return ui.Usage(cobra.NoArgs)(cmd, args)
 }
 
 func (line *commandLine) addFlags(f *pflag.FlagSet) {
