@@ -218,7 +218,7 @@ lint-deploy: ## check the scripts, alerts, compose files, Kubernetes manifest an
 	scripts/tools.sh promtool test rules cmd/oncelog/deploy/alerts_test.yaml
 	scripts/tools.sh docker-compose -f cmd/oncelog/deploy/compose.yaml config --quiet
 	scripts/tools.sh docker-compose -f cmd/oncelog/deploy/compose-cluster.yaml config --quiet
-	scripts/tools.sh kubernetes-validate --strict --kubernetes-version 1.32 cmd/oncelog/deploy/kubernetes/oncelog.yaml
+	scripts/tools.sh kubernetes-validate --strict --kubernetes-version 1.32 cmd/oncelog/deploy/kubernetes/oncelog.yaml cmd/oncelog/deploy/kubernetes/tools/verify.yaml
 	scripts/tools.sh actionlint .github/workflows/*.yaml
 
 ##@ Releases
