@@ -204,6 +204,10 @@ func (d *decision) decideEndTV2(s subject, p batch.Producer, commit bool, now in
 		return nil
 	case current:
 		return s.cannotEnd(commit)
+	case commit && (s.State == PrepareAbort || s.State == CompleteAbort):
+		// The coordinator's abort raises the epoch by one too. Kafka 4.1 takes the commit for a contradicting retry, whose
+		// error ends a thread of Kafka Streams (KAFKA-20785).
+		return fmt.Errorf("%w: the transaction was aborted, after its timeout or for a newer producer: %w", ErrProducerFenced, s.cannotEnd(commit))
 	case commit != (s.State == PrepareCommit || s.State == CompleteCommit):
 		return s.cannotEnd(commit)
 	case s.State.decided():

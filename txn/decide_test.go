@@ -176,6 +176,7 @@ func TestDecideEnd(t *testing.T) {
 		stale   = "fenced"
 		foreign = "mapping"
 		same    = "as it is"
+		late    = "fenced, and invalid state" // KAFKA-20785
 	)
 	kinds := map[string]error{refused: ErrInvalidState, busy: ErrConcurrent, stale: ErrProducerFenced, foreign: ErrInvalidIDMapping}
 	states := []State{Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit, CompleteAbort}
@@ -188,10 +189,13 @@ func TestDecideEnd(t *testing.T) {
 				got = text
 			}
 		}
+		if errors.Is(err, ErrProducerFenced) && errors.Is(err, ErrInvalidState) {
+			got = late
+		}
 		if d.log {
 			got = fmt.Sprint(d.target.State, " ", d.target.Producer.Epoch)
 		}
-		if got != want || err != nil && kinds[want] == nil {
+		if got != want || err != nil && kinds[want] == nil && want != late {
 			t.Errorf("%s, commit %t: %s (%v), want %s", name, commit, got, err, want)
 		}
 	}
@@ -209,7 +213,7 @@ func TestDecideEnd(t *testing.T) {
 			[6]string{refused, "PrepareCommit 6", stale, stale, refused, refused},
 			[6]string{"PrepareAbort 6", "PrepareAbort 6", stale, stale, "PrepareAbort 6", "PrepareAbort 6"}},
 		{"35, 37 epoch rises, retry", true, producer(7, 4),
-			[6]string{stale, stale, busy, refused, same, refused},
+			[6]string{stale, stale, busy, late, same, late},
 			[6]string{stale, stale, refused, busy, refused, same}},
 		{"40 higher", true, producer(7, 6), [6]string{stale, stale, stale, stale, stale, stale}, [6]string{stale, stale, stale, stale, stale, stale}},
 		{"two older", true, producer(7, 3), [6]string{stale, stale, stale, stale, stale, stale}, [6]string{stale, stale, stale, stale, stale, stale}},

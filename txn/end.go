@@ -41,6 +41,8 @@ type EndOptions struct {
 // Once the decision is appended, the coordinator completes the transaction even if ctx ends. End
 // then returns ErrOutcomeUnknown.
 //
+// With TV2, the error for the commit of a transaction that was aborted is both ErrProducerFenced and ErrInvalidState.
+//
 // End returns ErrDiverged if a prepared transaction has lost records, and ErrNotInTransaction for a
 // commit after WriteMarkers has aborted a part of the transaction. The other errors are
 // ErrInvalidIDMapping, ErrProducerFenced, ErrInvalidState, ErrPrepared, ErrConcurrent,

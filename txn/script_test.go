@@ -138,11 +138,13 @@ func refusal(err error) string {
 		return "ok\n"
 	case errors.As(err, &absent):
 		return fmt.Sprintf("not in the transaction (120): %v\n", absent.Partitions)
+	case errors.Is(err, ErrProducerFenced): // It may be ErrInvalidState too.
+		return "fenced (90)\n"
 	case errors.As(err, &unknown):
 		return fmt.Sprintf("unknown (3): %v\n", unknown.Partitions)
 	}
 	for kind, word := range map[error]string{
-		ErrConcurrent: "concurrent (51)", ErrProducerFenced: "fenced (90)", ErrInvalidState: "invalid state (48)",
+		ErrConcurrent: "concurrent (51)", ErrInvalidState: "invalid state (48)",
 		ErrInvalidIDMapping: "invalid mapping (49)", ErrInvalidTimeout: "invalid timeout (50)", ErrInvalidRequest: "invalid request (42)",
 		ErrUnknownID: "unknown id (105)", producerstate.ErrInvalidProducerEpoch: "stale epoch (47)",
 		producerstate.ErrInvalidTxnState: "invalid state (48)", producerstate.ErrOutOfOrderSequence: "out of order (45)",
