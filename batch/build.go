@@ -96,7 +96,7 @@ func (w *Builder) Len() int { return len(w.records.b) - w.start }
 // The batch is valid until the caller uses dst again, for example in the next Reset.
 //
 // Errors: ErrInvalidRecord if Reset was not called or no record was added, ErrTooLarge,
-// ErrInvalidTimestamp for a timestamp below −1 or an unknown type, ErrUnsupportedCodec.
+// ErrInvalidTimestamp for an unknown type or for timestamps whose difference overflows, ErrUnsupportedCodec.
 func (w *Builder) Finish() ([]byte, error) {
 	e := &w.records
 	if !w.begun {

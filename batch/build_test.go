@@ -3,6 +3,7 @@ package batch
 import (
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"sync"
 	"testing"
@@ -108,8 +109,9 @@ func TestBuilderRefuses(t *testing.T) {
 		}
 		w.Reset([]byte("before"), o)
 		w.Add(-2, nil, nil)
+		w.Add(math.MaxInt64, nil, nil)
 		if b, err := w.Finish(); !errors.Is(err, ErrInvalidTimestamp) || string(b) != "before" {
-			t.Errorf("%v: timestamp -2: %q, %v; want ErrInvalidTimestamp", codec, b, err)
+			t.Errorf("%v: a delta that overflows: %q, %v; want ErrInvalidTimestamp", codec, b, err)
 		}
 	}
 	o := Plain

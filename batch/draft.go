@@ -50,7 +50,7 @@ func (r *Rules) Measure(d *Draft, h *Header) bool {
 		record := &d.Records[i]
 		at := record.Timestamp
 		if at < low || at > high || at|base < 0 {
-			if at < None || r.refusesTime(at, base, at-base) {
+			if overflows(at, base) || r.refusesTime(at, base, at-base) {
 				return false
 			}
 		}

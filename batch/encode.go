@@ -38,8 +38,8 @@ func (e *encoder) addAny(timestamp int64, key, value []byte, headers []RecordHea
 	if len(headers) > 0 {
 		size += headersSize(headers)
 	}
-	if timestamp < None {
-		e.fail(fmt.Errorf("record %d with timestamp %d: %w", e.count, timestamp, ErrInvalidTimestamp))
+	if overflows(timestamp, e.baseTimestamp) {
+		e.fail(fmt.Errorf("record %d has the timestamp %d, which is too far from %d for one batch: %w", e.count, timestamp, e.baseTimestamp, ErrInvalidTimestamp))
 	}
 	if size > math.MaxInt32 || e.count == math.MaxInt32 {
 		e.fail(fmt.Errorf("record %d of %d bytes: %w", e.count, size, ErrTooLarge))
@@ -72,6 +72,9 @@ func (e *encoder) addAny(timestamp int64, key, value []byte, headers []RecordHea
 	}
 	e.complete(len(b), timestamp)
 }
+
+// overflows reports whether the difference between a timestamp and the base of its batch needs more than 64 bits.
+func overflows(timestamp, base int64) bool { return (timestamp < base) != (timestamp-base < 0) }
 
 // complete counts the record that ends at a position.
 func (e *encoder) complete(end int, timestamp int64) {

@@ -40,7 +40,7 @@ func (e *encoder) add(timestamp int64, key, value []byte, headers []RecordHeader
 		e.baseTimestamp = timestamp
 	}
 	delta := timestamp - e.baseTimestamp
-	if len(headers) > 0 || timestamp < None || !isBrief(delta, index, len(key), len(value)) {
+	if len(headers) > 0 || timestamp < 0 || !isBrief(delta, index, len(key), len(value)) {
 		e.addAny(timestamp, key, value, headers)
 		return
 	}

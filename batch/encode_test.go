@@ -44,7 +44,7 @@ func (c encoderCase) compare(memory []byte) error {
 		if !bytes.Equal(e.b, want) {
 			return fmt.Errorf("way %d has written %x, want %x", way, e.b, want)
 		}
-		if e.count != index+1 || e.maxTimestamp != max(base, r.Timestamp) || (e.err != nil) != (r.Timestamp < None) {
+		if e.count != index+1 || e.maxTimestamp != max(base, r.Timestamp) || (e.err != nil) != overflows(r.Timestamp, base) {
 			return fmt.Errorf("way %d has the count %d, the timestamp %d and the error %v", way, e.count, e.maxTimestamp, e.err)
 		}
 		if c.spare >= 0 && (&e.b[0] != &b[0] || bytes.Count(b[len(want):], []byte{0xff}) != int(c.spare)) {

@@ -21,8 +21,8 @@ const DefaultSizeMax = 1<<20 + OverheadSize
 //   - timestamps whose sum of base and delta overflows 64 bits (ErrInvalidTimestamp)
 //   - records that decompress to more than DecompressedMax
 //
-// As in Kafka, a timestamp before 1970 is valid unless BeforeMax refuses it, although a Builder
-// writes none. It counts as None for the greatest timestamp, and so for indexes and ages.
+// As in Kafka, a timestamp before 1970 is valid unless BeforeMax refuses it. It counts as None
+// for the greatest timestamp, and so for indexes and ages.
 //
 // For a payload that its codec cannot read, and for a codec that does not exist, Kafka
 // returns an unknown server error (−1). Validate returns ErrCorrupt and

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math"
 	"reflect"
 	"testing"
 	"time"
@@ -89,7 +90,7 @@ func TestAppendRecords_RefusesAllOrNone(t *testing.T) {
 		"large record":   {config: Config{BatchBytesMax: 500}, last: batch.DraftRecord{Value: make([]byte, 500)}, want: batch.ErrTooLarge},
 		"large total":    {config: Config{SegmentBytes: 500}, last: good, want: ErrBatchTooLarge},
 		"no key":         {config: Config{Compact: true}, want: batch.ErrInvalidRecord},
-		"negative time":  {last: batch.DraftRecord{Timestamp: -2}, want: batch.ErrInvalidTimestamp},
+		"earliest time":  {last: batch.DraftRecord{Timestamp: math.MinInt64}, want: batch.ErrInvalidTimestamp},
 		"forgotten time": {config: Config{Delete: true, RetentionAge: time.Hour}, want: batch.ErrInvalidTimestamp},
 		"other end":      {options: AppendOptions{Expect: ExpectOffset(1)}, want: ErrUnexpectedEnd},
 		"reserve":        {options: AppendOptions{Reserve: ReserveAll}, want: ErrInvalidOptions},
