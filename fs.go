@@ -116,6 +116,9 @@ func NewMemFS() *MemFS { return &MemFS{vfs.NewMem()} }
 // KillClone returns a copy in the state after the end of the process at this moment. Everything
 // that was written is there. What was not synced can still be lost by a later CrashClone of the
 // copy. No file is open or locked in it.
+//
+// Stop the writers first. With DurabilityOS, a copy that is made during an append can have a part of a
+// transaction, which no real kill leaves.
 func (m *MemFS) KillClone() *MemFS { return &MemFS{m.mem.KillClone()} }
 
 // CrashClone returns a copy in the state after a power loss at this moment: what was synced,

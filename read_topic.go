@@ -20,7 +20,11 @@ import (
 //
 // It ends however slow each is, and never delays compaction or erasure. If compaction overtakes it, it ends with one
 // record for each key that has changed until then, and keeps about 100 bytes for each such key. It leaves out other later
-// records. So to follow the topic afterwards, create a Reader at Latest before the call.
+// records.
+//
+// To follow a compacted topic afterwards, create a Reader at Latest before the call. It returns some records a second time,
+// and perhaps older ones, so replace the value of each key, and do not add to it. To count each record of a topic that is
+// not compacted once, continue after the last offset that each has got in each partition.
 //
 // A Reader stops at the oldest ongoing transaction, and hides the committed records behind it. So ReadTopic first waits
 // for the transactions that are ongoing in the topic, at worst until they time out. It logs a long wait to
