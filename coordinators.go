@@ -94,7 +94,7 @@ func (s *Store) Undecided(tp TopicPartition) (u Undecided, held bool, err error)
 
 // openTransactions opens the coordinator.
 func (s *Store) openTransactions(o Options) error {
-	s.participants = &participants{catalog: s.catalog, level: cmp.Or(o.Durability, DurabilityFsync), lost: s.catalog.Lost(), segmentBytes: min(cmp.Or(o.SegmentBytes, stateSegmentBytes), stateSegmentBytes)}
+	s.participants = &participants{catalog: s.catalog, producers: s.producers, level: cmp.Or(o.Durability, DurabilityFsync), lost: s.catalog.Lost(), segmentBytes: min(cmp.Or(o.SegmentBytes, stateSegmentBytes), stateSegmentBytes)}
 	state := s.catalog.StateTopic(topic.TransactionState)
 	t := o.Transactions
 	t.ReadOnly, t.CompleteDecided = o.ReadOnly || t.ReadOnly, !o.ReadOnly && t.CompleteDecided
@@ -239,6 +239,7 @@ func (s *Store) abortProducers(ctx context.Context, ids []int64) (all bool) {
 // participants implements txn.Participants for the partitions of a store.
 type participants struct {
 	catalog      *catalog.Catalog
+	producers    *openProducers
 	level        Durability // default level of topics
 	segmentBytes int64      // of state topics that are created
 	lost         []string   // topics that had lost records when the store was opened, sorted
@@ -247,6 +248,17 @@ type participants struct {
 	deleted sync.Map // names of topics deleted since Open, and of those in the manifest
 
 	reopening sync.Map // has a *TopicPartition for each call of Reopen that is in progress
+}
+
+// OpenIDs returns the transactional ids of the producers that were neither closed nor collected.
+func (p *participants) OpenIDs() map[string]bool {
+	ids := map[string]bool{}
+	for _, producer := range p.producers.list() {
+		if producer.transactional() && producer.ctx.Err() == nil {
+			ids[producer.o.TransactionalID] = true
+		}
+	}
+	return ids
 }
 
 // Term returns a context that ends when a member of a cluster stops leading.

@@ -12,20 +12,28 @@ import (
 const expiryInterval = time.Hour
 
 // forgetExpired removes the transactional ids that were not used for Options.Expiration.
+//
+// The id of a store's open producer stays. Otherwise that producer could not find out that another one has had the id
+// meanwhile, and would fence its successor. A producer that is created during the search has just used its id.
 func (c *Coordinator) forgetExpired(ctx context.Context) {
 	since := c.o.Clock.Cutoff(c.o.Expiration)
-	c.inBatches(ctx, since, decideExpire, c.forget)
+	var open map[string]bool
+	if c.store != nil {
+		open = c.store.OpenIDs()
+	}
+	c.inBatches(ctx, since, open, decideExpire, c.forget)
 	if since.HasStrays() {
-		c.inBatches(ctx, since, decideRestamp, c.restamp)
+		c.inBatches(ctx, since, nil, decideRestamp, c.restamp)
 	}
 }
 
-// inBatches passes the chosen ids of each partition to write, which returns how many it has processed.
-func (c *Coordinator) inBatches(ctx context.Context, since clock.Cutoff, chosen func(subject, clock.Cutoff) bool,
+// inBatches passes the chosen ids of each partition to write, which returns how many it has processed. It leaves
+// out those of except.
+func (c *Coordinator) inBatches(ctx context.Context, since clock.Cutoff, except map[string]bool, chosen func(subject, clock.Cutoff) bool,
 	write func(ctx context.Context, n int, ids []string, since clock.Cutoff) int) {
 	ids := make([][]string, len(c.states))
 	c.each(func(e *entry) {
-		if chosen(e.subject(), since) && e.t.Producer.Epoch >= 0 {
+		if chosen(e.subject(), since) && e.t.Producer.Epoch >= 0 && !except[e.id] {
 			n := c.statePartitionOf(e.id)
 			ids[n] = append(ids[n], e.id)
 		}

@@ -18,7 +18,8 @@ type Options struct {
 	// TimeoutMax is the longest transaction timeout that a producer may request. The default is 15 minutes. The
 	// limit is 2³¹−1 ms, and a producer that requests it has no timeout.
 	TimeoutMax time.Duration
-	// Expiration is the time after which an unused transactional id is removed. The default is 7 days.
+	// Expiration is the time after which an unused transactional id is removed. The default is 7 days. A store keeps
+	// the id of an open oncelog.Producer.
 	Expiration time.Duration
 	// AbortInterval is the time after which the coordinator tries again if it could not abort a transaction
 	// that has timed out. The default is 10 s.

@@ -55,6 +55,8 @@ func (h *handle) entryLocked() *entry {
 type store interface {
 	// OrderLogs is Participants.Barrier for logs that serve their partitions. The log state belongs to the set.
 	OrderLogs(ctx context.Context, set []*log.Log, state *log.Log, next []*log.Log) error
+	// OpenIDs returns the transactional ids of the store's producers that are open.
+	OpenIDs() map[string]bool
 }
 
 // serves reports whether a log that was found earlier is certainly still that of its partition. l may be nil.

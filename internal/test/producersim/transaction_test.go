@@ -355,9 +355,6 @@ func (h *txnHistory) pass(d time.Duration) {
 		t.mayFail = true
 		t.isAborted = t.isAborted || t.isKnown
 	}
-	if d > expiration {
-		h.forgetOwners()
-	}
 }
 
 // forgetOwners notes that the first client to return may get its id, even if it was replaced.

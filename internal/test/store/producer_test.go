@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -228,8 +229,8 @@ func TestProducer_Misuse(t *testing.T) {
 	expect("send to the transaction log", err, oncelog.ErrInternalTopic)
 	_, err = plain.Send(ended, "t", message("", "x"))
 	expect("send with a context that ended", err, context.Canceled)
-	_, err = plain.Send(ctx, "t", oncelog.Message{Timestamp: time.UnixMilli(-5)})
-	expect("a time before 1970", err, batch.ErrInvalidTimestamp)
+	_, err = plain.Send(ctx, "t", oncelog.Message{Timestamp: time.UnixMilli(math.MinInt64)})
+	expect("a time whose age overflows", err, batch.ErrInvalidTimestamp)
 	for _, timeout := range []time.Duration{-1, time.Hour} {
 		_, err = s.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "other", TransactionTimeout: timeout})
 		expect("a timeout out of range", err, txn.ErrInvalidTimeout)

@@ -3,11 +3,13 @@ package store
 import (
 	"context"
 	"errors"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/txn"
@@ -155,13 +157,13 @@ func (c *pooledContext) Value(key any) any     { c.use(); return c.Context.Value
 func TestTransact_LastingContextCollectsNothing(t *testing.T) {
 	withPipelineBed(t, oncelog.Options{}, 1, nil, func(t *testing.T, b pipelineBed) {
 		done := make(chan struct{})
-		channels := map[<-chan struct{}]bool{}
+		var last weak.Pointer[oncelog.Txn]
 		type key struct{}
 		for n := range 100 {
 			pooled := &pooledContext{Context: context.WithValue(context.Background(), key{}, n), t: t, done: done}
 			for _, ctx := range []context.Context{pooled, context.WithValue(t.Context(), key{}, n)} {
-				must(0, b.Store.Transact(ctx, func(ctx context.Context, _ *oncelog.Txn) error {
-					channels[ctx.Done()] = true
+				must(0, b.Store.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error {
+					last = weak.Make(tx)
 					derived, cancel := context.WithCancel(ctx)
 					defer cancel()
 					if got := derived.Value(key{}); got != n {
@@ -172,8 +174,9 @@ func TestTransact_LastingContextCollectsNothing(t *testing.T) {
 			}
 			pooled.isReleased.Store(true)
 		}
-		if len(channels) != 2 {
-			t.Errorf("the calls have left %d children in two contexts", len(channels))
+		runtime.GC()
+		if last.Value() != nil {
+			t.Error("the context of the caller keeps a transaction")
 		}
 		close(done) // The server stops.
 		synctest.Wait()
@@ -184,10 +187,6 @@ func TestTransact_TimeoutSparesConcurrentCalls(t *testing.T) {
 	withPipelineBed(t, oncelog.Options{}, 1, nil, func(t *testing.T, b pipelineBed) {
 		parent, end := context.WithCancel(t.Context())
 		defer end()
-		must(0, b.Transact(parent, func(ctx context.Context, _ *oncelog.Txn) error {
-			ctx.Done() // The next call borrows this channel.
-			return nil
-		}))
 		err := b.Transact(parent, func(ctx context.Context, _ *oncelog.Txn) error {
 			derived, cancel := context.WithCancel(ctx)
 			defer cancel()
@@ -200,13 +199,59 @@ func TestTransact_TimeoutSparesConcurrentCalls(t *testing.T) {
 				t.Error("the timeout of another call has ended the context")
 			}
 			end()
-			if derived.Err() == nil {
-				t.Error("a derived context does not end together with that of the caller")
+			if ctx.Err() == nil {
+				t.Error("the context does not end together with that of the caller")
 			}
-			return ctx.Err()
+			<-derived.Done()
+			return derived.Err()
 		})
 		if err != context.Canceled {
 			t.Errorf("Transact returns %v", err)
+		}
+	})
+}
+
+func TestTransact_TimeoutSparesWorkOfEarlierCalls(t *testing.T) {
+	withPipelineBed(t, oncelog.Options{}, 1, nil, func(t *testing.T, b pipelineBed) {
+		parent, end := context.WithCancel(t.Context())
+		defer end()
+		var ended atomic.Int64
+		works := []func(context.Context){
+			func(ctx context.Context) { context.AfterFunc(ctx, func() { ended.Add(1) }) },
+			func(ctx context.Context) {
+				go func(done <-chan struct{}) {
+					<-done
+					ended.Add(1)
+				}(ctx.Done())
+			},
+			func(ctx context.Context) {
+				must(0, b.Transact(context.WithValue(ctx, t, "nested"), func(ctx context.Context, _ *oncelog.Txn) error {
+					context.AfterFunc(ctx, func() { ended.Add(1) })
+					return nil
+				}))
+			},
+		}
+		for _, start := range works {
+			must(0, b.Transact(parent, func(ctx context.Context, tx *oncelog.Txn) error {
+				start(ctx)
+				appendIn(ctx, tx, "committed")
+				return nil
+			}))
+			_ = b.Transact(parent, func(ctx context.Context, tx *oncelog.Txn) error {
+				appendIn(ctx, tx, "late")
+				<-ctx.Done()
+				return nil
+			})
+		}
+		runtime.GC()
+		synctest.Wait()
+		if n := ended.Load(); n != 0 {
+			t.Errorf("the timeouts of other calls have ended %d works", n)
+		}
+		end()
+		synctest.Wait()
+		if n := ended.Load(); n != int64(len(works)) {
+			t.Errorf("%d of %d works have ended with the context of the caller", n, len(works))
 		}
 	})
 }

@@ -316,7 +316,6 @@ func (h *history) passExpiration() {
 	for _, c := range h.clients {
 		c.maybeFenced = true
 	}
-	h.endZombies()
 	h.passTime(2 * expiration)
 }
 

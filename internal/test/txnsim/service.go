@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"reflect"
-	"slices"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/test/rig"
@@ -184,13 +183,6 @@ func (h *history) force(s *service) {
 	h.count.TwoPhase.Forced++
 	h.setOutcome(t, commit)
 	s.fenceAll()
-}
-
-// endZombies ends the fenced instances. After their id has expired, they could take it over again.
-func (h *history) endZombies() {
-	for _, s := range h.services {
-		s.instances = slices.DeleteFunc(s.instances, func(i *instance) bool { return i != s.newest })
-	}
 }
 
 // endInstances ends all instances after their store. Some have just sent a SQL commit.
