@@ -50,9 +50,6 @@ func (t *topology) features() []feature {
 // software is what the name and version of a client library may look like.
 var software = regexp.MustCompile(`^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?$`)
 
-// franzGo is the name with which that library introduces itself by default.
-const franzGo = "kgo"
-
 // apiVersions answers ApiVersions: the first request of every client.
 func apiVersions(c *call, req *kmsg.ApiVersionsRequest) *kmsg.ApiVersionsResponse {
 	resp := kmsg.NewPtrApiVersionsResponse()
@@ -60,7 +57,6 @@ func apiVersions(c *call, req *kmsg.ApiVersionsRequest) *kmsg.ApiVersionsRespons
 		resp.ErrorCode = errorcode.InvalidRequest
 		return resp
 	}
-	c.conn.setKeepsFirstID(req.ClientSoftwareName == franzGo)
 	resp.ErrorCode = c.checkAddressee(req)
 	if resp.ErrorCode != errorcode.None {
 		return resp

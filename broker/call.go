@@ -67,9 +67,6 @@ type connection interface {
 	beginWait(*role) context.Context
 	// holdShares makes the end of the connection end the share sessions that it has opened in a cache.
 	holdShares(*sharesession.Cache)
-	// setKeepsFirstID and keepsFirstID record whether the client never replaces the first id that it gets for a topic.
-	setKeepsFirstID(bool)
-	keepsFirstID() bool
 	// writesToKernel reports whether responses go to the kernel as they are, without TLS or another wrapper.
 	writesToKernel() bool
 	// expectOffsets and offsetsArrived report the two steps of a transactional offset commit; see lateOffsets.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
+	"github.com/oncelog/oncelog/internal/cluster/member"
 )
 
 // routing is the state of one request at a node of a cluster.
@@ -61,17 +62,15 @@ func (q *request) checkLeadership(req kmsg.Request) (answer reply, done bool) {
 }
 
 // refuse answers a request that this node cannot serve. It makes one exception, for which it returns false:
-// the handler of a request for metadata may report what the node knows, without naming a leader or a topic id.
+// the handler of a request for metadata may report what the node knows, without naming a leader.
 func (r *routing) refuse(req kmsg.Request) (answer reply, done bool) {
 	c := r.call
 	// Clients repeat a request that any node should answer on an open connection. They choose another node
 	// only when they have none.
 	r.closes = r.how.place == atLeader
 	if r.how == forMetadata {
-		// Clients replace their brokers and topics by those of the response, so a partial list is worse
-		// than none.
 		authorizes := c.isCurrent() || c.acls.Exempt(c.client.user)
-		if !r.cluster.look().isMajority(len(c.endpoints().brokers())) || !authorizes && listsTopics(req) {
+		if (r.wouldMislead(req) && !acceptsOutdated(req)) || (!authorizes && listsTopics(req)) {
 			return hangUpQuietly, true
 		}
 		if authorizes {
@@ -80,6 +79,32 @@ func (r *routing) refuse(req kmsg.Request) (answer reply, done bool) {
 		}
 	}
 	return r.finish(req, r.q.api.refuse(c, req, r.refused)), true
+}
+
+// wouldMislead reports whether a client is better off without the metadata of this node, which has no leader.
+//
+// Clients replace their brokers by those of the response, so a partial list is worse than none.
+//
+// A node that has not been confirmed since its start may have missed any change of the topics. A client would keep the
+// id of a deleted topic, or spread its keys over too few partitions. So the node describes no topic, just as a broker of
+// Kafka serves no client before it has caught up. Later it describes them with their real ids, also while it is cut
+// off, as Kafka does. It must not leave out an id instead: librdkafka takes the zero id for a new topic, and franz-go
+// keeps it.
+func (r *routing) wouldMislead(req kmsg.Request) bool {
+	if !r.cluster.look().isMajority(len(r.call.endpoints().brokers())) {
+		return true
+	}
+	m, isMetadata := req.(*kmsg.MetadataRequest)
+	onlyBrokers := isMetadata && len(m.Topics) == 0 && !asksForAll(m)
+	return !onlyBrokers && r.cluster.lease.confirmed.Load() == nil
+}
+
+// acceptsOutdated reports whether a request asks for what the node has, however old that is.
+func acceptsOutdated(req kmsg.Request) (accepts bool) {
+	if m, ok := req.(*kmsg.MetadataRequest); ok {
+		_, accepts = findTag(&m.UnknownTags, member.OutdatedTag)
+	}
+	return accepts
 }
 
 // handle runs the handler of a request that has passed checkLeadership. The guard can see the request meanwhile.

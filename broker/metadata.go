@@ -36,7 +36,6 @@ func metadata(c *call, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	create := c.options.AutoCreateTopics && asksToCreate && (c.cluster == nil || c.serves())
 	for _, t := range askedTopics(req) {
 		resp.Topics = append(resp.Topics, c.metadataOf(t, create, req.IncludeTopicAuthorizedOperations))
-		c.refuseWithoutID(&resp.Topics[len(resp.Topics)-1])
 		if asksToCreate && !c.options.AutoCreateTopics {
 			c.logUncreated(&resp.Topics[len(resp.Topics)-1])
 		}
@@ -45,29 +44,6 @@ func metadata(c *call, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 		}
 	}
 	return resp
-}
-
-// A node that names no leader may have missed that a topic was deleted and created again, so it names no topic id
-// either. It still lists the partitions, without an error for the topic. After such an error, Java's client forgets
-// them, so its producers block and its groups rebalance.
-//
-// franz-go needs that error instead. It treats an error for a topic like one for each partition, but it keeps the
-// first id that it gets without one, even the zero id. A share consumer could then never fetch.
-
-// metadataWithIDs is the first version of Metadata that has topic ids.
-const metadataWithIDs = 10
-
-// isLeaderless reports whether a node of a cluster describes a topic without a leader.
-func isLeaderless(t *kmsg.MetadataResponseTopic) bool {
-	return len(t.Partitions) > 0 && t.Partitions[0].Leader < 0
-}
-
-// refuseWithoutID adds an error to the description of a topic whose id is withheld, if the client needs that.
-func (c *call) refuseWithoutID(t *kmsg.MetadataResponseTopic) {
-	isWithheld := c.cluster != nil && c.version >= metadataWithIDs && t.TopicID == (oncelog.TopicID{})
-	if isWithheld && isLeaderless(t) && c.conn.keepsFirstID() {
-		t.ErrorCode = errorcode.LeaderNotAvailable
-	}
 }
 
 // logUncreated logs a topic that the client wanted to be created, if the answer is that it does not exist.
@@ -152,11 +128,7 @@ func (c *call) metadataOf(t kmsg.MetadataRequestTopic, create, operations bool) 
 		}
 		return failed
 	}
-	described := c.describe(info, operations)
-	if t.Topic == nil { // The client finds the answer by the id that it has sent.
-		described.TopicID = t.TopicID
-	}
-	return described
+	return c.describe(info, operations)
 }
 
 // describe returns what clients have to know of a topic, and if they want to know it, which
@@ -170,9 +142,6 @@ func (c *call) describe(info oncelog.TopicInfo, operations bool) kmsg.MetadataRe
 	t.IsInternal = oncelog.TopicPartition{Topic: info.Name}.Internal()
 	if c.cluster != nil {
 		t.Partitions = c.replicated(&info)
-		if isLeaderless(&t) && !c.serves() {
-			t.TopicID = oncelog.TopicID{}
-		}
 		return t
 	}
 	placed := c.placementOf(&info.Config)

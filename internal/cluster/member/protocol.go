@@ -7,6 +7,9 @@ const (
 	// StatusTag is a tagged field of DescribeQuorum. If the request has it, the response has a
 	// cluster.Status in it, as JSON.
 	StatusTag = 10_000
+	// OutdatedTag is an empty tagged field of Metadata. If the request has it, a node without a leader answers
+	// with the brokers and topics that it knows, even if it has just started.
+	OutdatedTag = 10_000
 	// Feature is the name of the feature level in ApiVersions and UpdateFeatures.
 	Feature = "oncelog.cluster.version"
 )

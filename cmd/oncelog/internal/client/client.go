@@ -24,6 +24,7 @@ import (
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/cluster/member"
 )
 
 // Flags are the flags of the commands that connect to a broker, oncelog's or any other. Flags take
@@ -72,6 +73,13 @@ func (f *Flags) Available() bool {
 
 // Connect returns a client that a broker has answered. Close it.
 func (f *Flags) Connect(ctx context.Context, more ...kgo.Opt) (*kgo.Client, error) {
+	return f.connect(ctx, (*kgo.Client).Ping, more...)
+}
+
+// pinger sends the first request of a client.
+type pinger func(*kgo.Client, context.Context) error
+
+func (f *Flags) connect(ctx context.Context, ping pinger, more ...kgo.Opt) (*kgo.Client, error) {
 	if f.Timeout > defaultTimeout {
 		if err := f.countBrokers(ctx); err != nil {
 			return nil, err
@@ -81,7 +89,7 @@ func (f *Flags) Connect(ctx context.Context, more ...kgo.Opt) (*kgo.Client, erro
 	if err != nil {
 		return nil, err
 	}
-	if err := f.reach(ctx, client.Ping); err != nil {
+	if err := f.reach(ctx, func(ctx context.Context) error { return ping(client, ctx) }); err != nil {
 		client.Close()
 		return nil, err
 	}
@@ -101,12 +109,21 @@ func (f *Flags) countBrokers(ctx context.Context) error {
 		return nil
 	}
 	return f.reach(ctx, func(ctx context.Context) error {
-		req := kmsg.NewPtrMetadataRequest()
-		req.Topics = []kmsg.MetadataRequestTopic{} // Nil asks for all topics.
-		resp, err := req.RequestWith(ctx, client.SeedBrokers()[0])
+		resp, err := askMetadata(ctx, client.SeedBrokers()[0], false)
 		f.isCluster.Store(err == nil && len(resp.Brokers) > 1)
 		return err
 	})
+}
+
+// askMetadata returns the brokers that a server knows, and on request all its topics. A node without a leader answers
+// too, so the response must not be used to produce or consume.
+func askMetadata(ctx context.Context, server *kgo.Broker, withTopics bool) (*kmsg.MetadataResponse, error) {
+	req := kmsg.NewPtrMetadataRequest()
+	if !withTopics {
+		req.Topics = []kmsg.MetadataRequestTopic{} // Nil asks for all topics.
+	}
+	req.UnknownTags.Set(member.OutdatedTag, nil)
+	return req.RequestWith(ctx, server)
 }
 
 // reach waits for the answer to a first request, and explains its failure.

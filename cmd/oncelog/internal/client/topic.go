@@ -32,9 +32,10 @@ func NewTopicCommand() *cobra.Command {
 		Args:    ui.UnknownCommand,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	t := &topicAdmin{}
+	t := &topicAdmin{ping: (*kgo.Client).Ping}
 	list := t.command("list", "List the topics", topicSizesHelp, topicListExamples, t.list)
 	list.Args = ui.Usage(cobra.NoArgs)
+	list.PreRun = func(*cobra.Command, []string) { t.ping = t.findLeader }
 	create := t.command("create TOPIC...", "Create topics", topicSeveralHelp, topicCreateExamples, t.create)
 	create.Flags().Int32Var(&t.partitions, "partitions", 0, "number of partitions (default the broker's)")
 	create.Flags().Int16Var(&t.replicas, "replicas", 0, "replication factor (default the broker's)")
@@ -58,6 +59,8 @@ func NewTopicCommand() *cobra.Command {
 type topicAdmin struct {
 	ui.Session
 	broker     Flags
+	ping       pinger
+	leaderless []int // indexes of the servers that have answered, if none knows a leader
 	client     *kgo.Client
 	admin      *kadm.Client
 	names      []string // the arguments, each once
@@ -80,7 +83,7 @@ func (t *topicAdmin) command(use, short, details, examples string, run func(cont
 		if err := t.parse(args); err != nil {
 			return ui.UsageError(cmd, err)
 		}
-		client, err := t.broker.Connect(ctx)
+		client, err := t.broker.connect(ctx, t.ping)
 		if err != nil {
 			return err
 		}
@@ -114,8 +117,58 @@ func (t *topicAdmin) parse(args []string) error {
 	return nil
 }
 
+// findLeader asks one server after the other, until one knows a leader. It notes those that know none.
+func (t *topicAdmin) findLeader(client *kgo.Client, ctx context.Context) (last error) {
+	for i, server := range client.SeedBrokers() {
+		resp, err := askMetadata(ctx, server, false)
+		switch {
+		case err != nil:
+			last = err
+		case resp.ControllerID >= 0:
+			t.leaderless = nil
+			return nil
+		default:
+			t.leaderless = append(t.leaderless, i)
+		}
+	}
+	if len(t.leaderless) > 0 {
+		return nil
+	}
+	return last
+}
+
+// allTopics returns the topics of the cluster, or without a leader those that a node has.
+func (t *topicAdmin) allTopics(ctx context.Context) (kadm.TopicDetails, error) {
+	if len(t.leaderless) == 0 {
+		return t.admin.ListTopicsWithInternal(ctx)
+	}
+	client, err := t.broker.Client() // A node without a leader closes the connection after its response.
+	if err != nil {
+		return nil, err
+	}
+	defer client.Close()
+	resp, err := askMetadata(ctx, client.SeedBrokers()[t.leaderless[0]], true)
+	if err != nil || resp.ControllerID >= 0 { // The ordinary request is repeated until a node can answer it.
+		return t.admin.ListTopicsWithInternal(ctx)
+	}
+	ui.Note(t.Stderr, "the list may be outdated, because the node knows no leader: see 'oncelog cluster status'")
+	topics := kadm.TopicDetails{}
+	for _, described := range resp.Topics {
+		if described.Topic == nil {
+			continue
+		}
+		d := kadm.TopicDetail{Topic: *described.Topic, IsInternal: described.IsInternal, Partitions: kadm.PartitionDetails{}}
+		d.Err = kerr.ErrorForCode(described.ErrorCode)
+		for _, p := range described.Partitions {
+			d.Partitions[p.Partition] = kadm.PartitionDetail{Topic: d.Topic, Partition: p.Partition, Leader: p.Leader, Replicas: p.Replicas}
+		}
+		topics[d.Topic] = d
+	}
+	return topics, nil
+}
+
 func (t *topicAdmin) list(ctx context.Context) error {
-	topics, err := t.admin.ListTopicsWithInternal(ctx)
+	topics, err := t.allTopics(ctx)
 	if err == nil && len(topics) == 0 {
 		fmt.Fprintln(t.Stderr, "oncelog: the broker shows no topics")
 	}
@@ -142,8 +195,8 @@ func TopicDetail(ctx context.Context, admin *kadm.Client, name string) (kadm.Top
 	return topics[name], topicError(name, errors.Join(err, lookupErr(topics[name])), "")
 }
 
-// lookupErr returns why a topic is not described. A node without a leader gives an error, but lists the partitions, and
-// the requests for them then wait for a leader.
+// lookupErr returns why a topic is not described. A node of release 0.10.0 without a leader gives an error, but lists
+// the partitions, and the requests for them then wait for a leader.
 func lookupErr(d kadm.TopicDetail) error {
 	if errors.Is(d.Err, kerr.LeaderNotAvailable) && len(d.Partitions) > 0 {
 		return nil

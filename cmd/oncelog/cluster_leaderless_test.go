@@ -1,0 +1,31 @@
+package main
+
+import (
+	"syscall"
+	"testing"
+
+	"github.com/oncelog/oncelog/internal/test/sample"
+)
+
+func TestCluster_TopicListWithoutLeader(t *testing.T) {
+	sample.Slow(t)
+	s := newSite(t)
+	for node := 1; node <= 3; node++ {
+		s.serve(node, threeNodes)
+	}
+	s.want(0, "", "cluster status --wait --timeout 2m --server HOST:19091")
+	s.want(0, "created", "topic create orders --partitions 2 --server HOST:19091")
+	s.page(1, "", "orders")
+	s.want(0, `^TOPIC.*\norders +2 +3 `, "topic list --server HOST:19091")
+
+	const outdated = `(?s)may be outdated.*\norders +2 +3 `
+	s.stop(2, syscall.SIGKILL)
+	s.stop(3, syscall.SIGKILL)
+	s.page(1, "health", "^503")
+	s.want(0, outdated, "topic list --server HOST:19091")
+
+	s.stop(1, syscall.SIGKILL)
+	s.serve(1, threeNodes)
+	s.want(0, outdated, "topic list --timeout 2m --server HOST:19091")
+	s.want(0, outdated, "topic list --server HOST:19092,HOST:19091,HOST:19093")
+}
