@@ -30,7 +30,7 @@ SUITE ?=
 NODES ?= 1
 # make cluster-chaos: how long the faults last, for each of its two kinds of nodes.
 CHAOSTIME ?= 2m
-# make cluster-chaos and cluster-resume: a regular expression for the names of the faults; empty: all.
+# make cluster-chaos, cluster-outages and cluster-resume: a regular expression for the names of the faults; empty: all.
 FAULTS ?=
 # make cluster-resume: how long the faults are repeated; 0: each is played once.
 RESUMETIME ?= 0
@@ -173,7 +173,7 @@ interop-kafka: ## exchange data directories with a real Apache Kafka, in both di
 	@for v in $(KAFKA_VERSION); do echo "Apache Kafka $$v"; KAFKA_VERSION=$$v ./internal/test/interop/run.sh || exit 1; done
 
 ##@ Clusters
-.PHONY: cluster cluster-chaos cluster-resume cluster-upgrade
+.PHONY: cluster cluster-chaos cluster-outages cluster-resume cluster-upgrade
 
 cluster: ## three nodes on this machine: their status, kill -9 of the leader under a pipeline, each record exactly once
 	@$(GO) build -o bin/oncelog ./cmd/oncelog
@@ -182,6 +182,9 @@ cluster: ## three nodes on this machine: their status, kill -9 of the leader und
 cluster-chaos: ## three nodes under faults of processes, links, disks, clocks and credentials, with three client libraries: SEED=n CHAOSTIME=2m
 	@GO="$(GO)" GOFLAGS="$(GOFLAGS) -tags=$(TAGS)" SEED=$(SEED) CHAOSTIME=$(CHAOSTIME) FAULTS='$(FAULTS)' TEST_OVERLAP=$(OVERLAP) ./scripts/clients/run.sh cluster-chaos; \
 		status=$$?; cat bin/clients/cluster-chaos/ledger; exit $$status
+
+cluster-outages: ## every kind of client of five libraries goes on after each outage of three nodes: OLD=/path/to/oncelog or KAFKA=4.4.0
+	@GO="$(GO)" GOFLAGS="$(GOFLAGS) -tags=$(TAGS)" FAULTS='$(FAULTS)' ./scripts/clients/run.sh cluster-outages
 
 cluster-resume: ## time the consumers and transactional producers of three libraries after a leader is isolated, hangs or is paused
 	@GO="$(GO)" GOFLAGS="$(GOFLAGS) -tags=$(TAGS)" SEED=$(SEED) RESUMETIME=$(RESUMETIME) FAULTS='$(FAULTS)' ./scripts/clients/run.sh cluster-resume

@@ -1,12 +1,9 @@
 #!/usr/bin/env bash
 # kafkajs consumes, transforms and produces in transactions, some of which it aborts.
 source "$(dirname "$0")/lib/suite.sh"
-kafkajs_version=2.2.4
-need npm "Node.js"
-once "kafkajs-$kafkajs_version" npm install --no-audit --no-fund "kafkajs@$kafkajs_version"
+source "$here/lib/kafkajs.sh"
 version "kafkajs $kafkajs_version"
 
-export NODE_PATH=$CACHE/kafkajs-$kafkajs_version/node_modules
 start_broker
 result "exactly once" node "$here/kafkajs.js" "$BROKER" 300
 [[ $NODES -eq 1 ]] || exit 0

@@ -33,7 +33,9 @@ var (
 	firstPort  = flag.Int("chaos.port", 22000, "the first of 15 ports on 127.0.0.1")
 	dir        = flag.String("chaos.dir", "", "for the ledger, and the logs of runs that pass")
 	failures   = flag.String("chaos.failures", "", "keeps the seed, history, logs and directories of each run that fails; empty: that of -chaos.dir")
+	kafka      = flag.String("chaos.kafka", "", "the script that runs Apache Kafka, for TestOutages instead of the command")
 	copiers    [][]string
+	libraries  [][]string
 	resumers   [][]string
 
 	asNode = flag.Int("chaos.node", 0, "internal: run as this node")
@@ -50,6 +52,10 @@ func TestMain(m *testing.M) {
 	})
 	flag.Func("chaos.resumer", "a client for TestResume: its library and its arguments, with tabs between them", func(line string) error {
 		resumers = append(resumers, strings.Split(line, "\t"))
+		return nil
+	})
+	flag.Func("chaos.library", "a program for TestOutages: its library and its arguments, with tabs between them", func(line string) error {
+		libraries = append(libraries, strings.Split(line, "\t"))
 		return nil
 	})
 	flag.Parse()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 )
 
@@ -15,7 +16,7 @@ import (
 func (r *run) openRecord() {
 	parent, err := filepath.Abs(cmp.Or(*failures, *dir))
 	if err == nil {
-		r.logs = filepath.Join(parent, fmt.Sprintf("%s-%s-seed-%d", time.Now().Format("20060102-150405"), r.t.Name(), *seed))
+		r.logs = filepath.Join(parent, fmt.Sprintf("%s-%s-seed-%d", time.Now().Format("20060102-150405"), r.dirName(), *seed))
 		err = errors.Join(os.MkdirAll(r.logs, 0o755), os.MkdirAll(*dir, 0o755))
 	}
 	if err == nil {
@@ -32,10 +33,12 @@ func (r *run) openRecord() {
 	r.note("seed %d; if the run fails, its history and logs stay in %s", *seed, r.logs)
 }
 
+func (r *run) dirName() string { return strings.ReplaceAll(r.t.Name(), "/", "-") }
+
 func (r *run) closeRecord() {
 	err := errors.Join(r.events.Close(), r.history.file.Close())
 	if err == nil && r.finished && !r.t.Failed() { // after a panic the test does not count as failed yet
-		passed := filepath.Join(*dir, r.t.Name())
+		passed := filepath.Join(*dir, r.dirName())
 		err = errors.Join(os.RemoveAll(r.dir), os.RemoveAll(passed), os.Rename(r.logs, passed))
 	}
 	if err != nil {

@@ -49,6 +49,8 @@ type site struct {
 	disks map[int]*disk
 	old   [4]atomic.Bool // by node: it runs the earlier release
 
+	withoutSuperUser bool // Clients need the authorizer, which allows what has no ACL.
+
 	mu      sync.Mutex
 	running map[int]*process
 }
@@ -230,7 +232,8 @@ func (s *site) serveLine(node int) *exec.Cmd {
 		list = append(list, fmt.Sprintf("%d=%s", n, address(portProxy, n)))
 	}
 	properties := s.data(node) + ".properties"
-	s.must(os.WriteFile(properties, fmt.Appendf(nil, serveProperties, address(portClients, node), address(portLogin, node), address(portPeers, node), rack(node)), 0o644))
+	text := fmt.Sprintf(serveProperties, address(portClients, node), address(portLogin, node), address(portPeers, node), rack(node))
+	s.must(os.WriteFile(properties, []byte(text+s.accessProperties()), 0o644))
 	return serveproc.Command(s.program(node), "--data", s.data(node), "--config", properties,
 		"--node", fmt.Sprint(node), "--cluster", strings.Join(list, ","), "--cluster-key", keyFile(s.dir))
 }
@@ -238,11 +241,17 @@ func (s *site) serveLine(node int) *exec.Cmd {
 const serveProperties = `listeners=PLAINTEXT://%s,SASL_PLAINTEXT://%s
 oncelog.cluster.listen=%s
 broker.rack=%s
-authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
-super.users=User:ANONYMOUS
 log.cleaner.backoff.ms=1000
 log.retention.check.interval.ms=1000
 `
+
+func (s *site) accessProperties() string {
+	const authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n"
+	if s.withoutSuperUser {
+		return authorizer + "allow.everyone.if.no.acl.found=true\n"
+	}
+	return authorizer + "super.users=User:ANONYMOUS\n"
+}
 
 func rack(node int) string { return fmt.Sprint("rack", node) }
 
