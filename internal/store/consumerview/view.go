@@ -30,9 +30,9 @@ type Skipped struct {
 	Repeated int64 // records whose offset is not above the one before
 }
 
-// recordBytesMax is the limit for the decompressed records of one batch. It is larger
+// RecordBytesMax is the limit for the decompressed records of one batch. It is larger
 // than any batch that a broker accepts.
-const recordBytesMax = 1 << 30
+const RecordBytesMax = 1 << 30
 
 // View iterates over the records of one partition that a consumer sees, one fetch result
 // after the other:
@@ -284,7 +284,7 @@ func (v *View) decode(b batch.Batch) {
 		v.offerRecords()
 		v.isUnpacked = true
 	}
-	v.records.Limit = recordBytesMax
+	v.records.Limit = RecordBytesMax
 	v.records.Reset(b)
 }
 

@@ -1,0 +1,386 @@
+package table
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/store/catalog"
+	"github.com/oncelog/oncelog/internal/store/consumerview"
+	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/log"
+)
+
+// partition is how far the index has followed one partition.
+type partition struct {
+	tenure *catalog.Tenure
+	start  int64 // of the log, when the table last looked
+	next   int64 // The index has the records below this offset.
+}
+
+func (p *partition) log() *log.Log { return p.tenure.Log }
+
+// follower is the state of the goroutine that has the turn.
+type follower struct {
+	view     consumerview.View
+	updates  []update
+	touched  uint64 // keeps the compiler from removing index.touch
+	isLoaded bool   // The index has been current since it was last empty.
+
+	// These are upper limits for the entries whose records are gone.
+	trimmed int64 // offsets that the log starts have passed since the last search for their entries
+	skipped int64 // offsets that the cleaner has removed before the loaded table could read them
+}
+
+// update is a record that the index lacks.
+type update struct {
+	digest Digest
+	offset int64 // -1: the record is a tombstone
+}
+
+const (
+	// readBytes is how much the table reads at once. It is then still in the processor's cache when it is decoded.
+	readBytes = 256 << 10
+	// updatesMax is how many records enter the index together.
+	updatesMax = 128
+	// progressInterval is how often a long load logs its progress.
+	progressInterval = 5 * time.Second
+)
+
+func (t *Table) lockTurn(ctx context.Context) error {
+	select {
+	case t.turn <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (t *Table) unlockTurn() { <-t.turn }
+
+// Follow reads the records into the index that are stable now. After an error, the next call continues where it has stopped.
+func (t *Table) Follow(ctx context.Context) error {
+	t.mu.RLock()
+	isCurrent := t.isCurrent()
+	t.mu.RUnlock()
+	if isCurrent {
+		return nil
+	}
+	if err := t.lockTurn(ctx); err != nil {
+		return err
+	}
+	defer t.unlockTurn()
+	return t.catchUp(ctx)
+}
+
+// isCurrent reports whether catchUp would have nothing to do. The caller holds mu or the turn.
+func (t *Table) isCurrent() bool {
+	if t.ended != nil || t.layout != t.registry.o.Catalog.LayoutChanged() {
+		return false
+	}
+	for i := range t.partitions {
+		p := &t.partitions[i]
+		f := p.log().Frontiers()
+		if p.next < f.LastStable || p.start < f.LogStart || hook.Ended(p.log()) {
+			return false
+		}
+	}
+	return true
+}
+
+// catchUp reads each partition up to its last stable offset. The caller has the turn.
+func (t *Table) catchUp(ctx context.Context) error {
+	if t.isCurrent() {
+		return nil
+	}
+	if err := t.followLayout(); err != nil {
+		return err
+	}
+	reported := time.Now()
+	for i := 0; i < len(t.partitions); i++ {
+		p := &t.partitions[i]
+		t.followStart(p)
+		// The end moves only while the table is in the cleaned part of the log, so a fast writer cannot keep it reading.
+		for end := p.log().Frontiers().LastStable; p.next < end; {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			skipped, err := t.readSome(i)
+			if err != nil {
+				return t.explain(p, err)
+			}
+			if skipped > 0 {
+				end = p.log().Frontiers().LastStable
+			}
+			if t.mayHaveManyDeleted(skipped) {
+				t.restart()
+				i = -1
+				break
+			}
+			if time.Since(reported) >= progressInterval {
+				reported = time.Now()
+				t.logProgress()
+			}
+		}
+	}
+	t.isLoaded = true
+	return nil
+}
+
+// explain returns the error of a read, or the reason why its log was closed.
+func (t *Table) explain(p *partition, err error) error {
+	if errors.Is(err, log.ErrClosed) {
+		if reason := t.followLayout(); reason != nil {
+			return reason
+		}
+	}
+	return readError(p.log(), p.next, err)
+}
+
+// readSome reads the next records of a partition into the index. It returns how many offsets had no record any more.
+func (t *Table) readSome(nth int) (skipped int64, err error) {
+	p := &t.partitions[nth]
+	f, err := p.log().Read(p.next, log.ReadOptions{Isolation: log.ReadCommitted, BytesMax: readBytes})
+	if errors.Is(err, log.ErrOffsetOutOfRange) && t.followStart(p) {
+		return 0, nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	if f.NextOffset() > offsetLimit(len(t.partitions)) {
+		return 0, t.end(errOffsetsTooLarge)
+	}
+	v := &t.view
+	defer v.Close()
+	v.Isolation = log.ReadCommitted
+	v.Position = p.next
+	v.Skipped = consumerview.Skipped{}
+	var records int64
+	for v.Reset(f); v.Next(); records++ {
+		t.note(nth, v.Record())
+	}
+	t.apply(nth)
+	if err := v.Err(); err != nil {
+		return 0, err
+	}
+	if v.Position == p.next {
+		return 0, fmt.Errorf("%w: the log has no batch there, below its last stable offset %d", log.ErrCorrupt, f.LastStable)
+	}
+	skipped = v.Position - p.next - records - v.Skipped.Control - v.Skipped.Aborted
+	t.mu.Lock()
+	p.next = v.Position
+	t.mu.Unlock()
+	return skipped, nil
+}
+
+var errOffsetsTooLarge = errors.New("its offsets are too large for a table with so many partitions; copy the records to a new topic")
+
+// note adds a record to the updates.
+func (t *Table) note(nth int, r *batch.Record) {
+	if r.Key == nil { // It is from a time when the topic was not compacted.
+		return
+	}
+	u := update{DigestOf(r.Key), r.Offset}
+	if r.Value == nil {
+		u.offset = -1
+	}
+	t.updates = append(t.updates, u)
+	if len(t.updates) == updatesMax {
+		t.apply(nth)
+	}
+}
+
+// apply puts the updates into the index. It reads all their slots first, so that the cache misses overlap, which saves
+// two fifths of a load's time.
+func (t *Table) apply(nth int) {
+	for _, u := range t.updates {
+		t.touched += t.index.touch(u.digest)
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, u := range t.updates {
+		if u.offset < 0 {
+			t.index.remove(u.digest, nth)
+		} else {
+			t.index.put(u.digest, place{nth, u.offset})
+		}
+	}
+	t.updates = t.updates[:0]
+}
+
+// followStart reports whether the start of a log has moved, and notes the new one. The search for the entries of the
+// deleted records visits the whole index, so it waits until they may be a noticeable part of that.
+func (t *Table) followStart(p *partition) bool {
+	start := p.log().Frontiers().LogStart
+	if start <= p.start {
+		return false
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.trimmed += min(start, p.next) - p.start
+	p.start = start
+	p.next = max(p.next, start)
+	if t.trimmed*64 > int64(t.index.count) {
+		t.trimmed = 0
+		t.index.removeIf(func(at place) bool { return at.offset < t.partitions[at.partition].start })
+	}
+	return true
+}
+
+// mayHaveManyDeleted counts skipped offsets, each of which may have been a tombstone. It reports whether half of the
+// index may be for deleted keys. A new load then reads about as much as the table has skipped.
+func (t *Table) mayHaveManyDeleted(skipped int64) bool {
+	if t.isLoaded {
+		t.skipped += skipped
+	}
+	return t.skipped*2 > int64(t.index.count)
+}
+
+// restart empties the index, so that catchUp loads it again.
+func (t *Table) restart() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.index.clear()
+	for i := range t.partitions {
+		t.partitions[i].start = 0
+		t.partitions[i].next = 0
+	}
+	t.follower = follower{}
+}
+
+func (t *Table) logProgress() {
+	var read, all int64
+	for i := range t.partitions {
+		p := &t.partitions[i]
+		f := p.log().Frontiers()
+		read += max(p.next-f.LogStart, 0)
+		all += f.LastStable - f.LogStart
+	}
+	t.registry.o.Logger().Info("a table is reading its topic", "topic", t.name, "keys", t.index.count, "offsets_read", read, "offsets", all)
+}
+
+// followLayout finds the present logs of the topic. The caller has the turn.
+func (t *Table) followLayout() error {
+	if t.ended != nil {
+		return t.ended
+	}
+	c := t.registry.o.Catalog
+	layout := c.LayoutChanged() // It is read first, so that no later change is missed.
+	list := slices.Clone(t.partitions)
+	list = append(list, make([]partition, max(c.Width(t.name)-len(list), 0))...)
+	var unavailable error
+	var isReplaced bool
+	for i := range list {
+		tenure, err := c.Tenure(topic.Partition{Topic: t.name, Index: int32(i)})
+		if err != nil {
+			unavailable = err
+			break
+		}
+		if before := list[i].tenure; before != nil && before != tenure && before.Ending() == nil {
+			isReplaced = true // A node has taken the log of a peer, which may have been cleaned further.
+		}
+		list[i].tenure = tenure
+	}
+	// The tenures of a deleted topic have ended by now if the list has any of its successor.
+	if reason := t.lossOf(len(list)); reason != nil {
+		return t.end(reason)
+	}
+	if errors.Is(unavailable, log.ErrClosed) {
+		return fmt.Errorf("its store: %w; open the table in the next store", unavailable)
+	}
+	if unavailable != nil {
+		return unavailable
+	}
+	if isReplaced {
+		t.restart()
+		for i := range list {
+			list[i] = partition{tenure: list[i].tenure}
+		}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.index.widen(len(list))
+	t.partitions = list
+	t.layout = layout
+	return nil
+}
+
+// lossOf returns why the index cannot serve the topic any more if that has n partitions, or nil. The caller holds mu or
+// the turn.
+func (t *Table) lossOf(n int) error {
+	if id, found := t.registry.o.Catalog.TopicID(t.name); !found || id != t.id || n == 0 {
+		return errDeleted
+	}
+	for _, p := range t.partitions {
+		switch latest, kept := p.tenure.Latest(); {
+		case latest == nil:
+			return errDeleted
+		case kept < p.next:
+			return fmt.Errorf("%w: %s had failed, and has lost its records from offset %d on; open the table again",
+				log.ErrTruncated, p.log().Partition(), kept)
+		case p.next > offsetLimit(n):
+			return errOffsetsTooLarge
+		}
+	}
+	return nil
+}
+
+var errDeleted = fmt.Errorf("%w: the topic was deleted after the table was opened; if it was created again, open the table again", catalog.ErrUnknownPartition)
+
+// hasEnded reports whether the table must be opened again.
+func (t *Table) hasEnded() bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.ended != nil || t.lossOf(max(len(t.partitions), 1)) != nil
+}
+
+// end makes the table return an error from now on, and releases the index. The caller has the turn.
+func (t *Table) end(reason error) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.ended = reason
+	t.index.clear()
+	return reason
+}
+
+// End is where a partition of a table has ended at some time.
+type End struct {
+	Log    *log.Log
+	Offset int64
+}
+
+// Ends returns the log ends of all partitions, in their order. They include the records of ongoing transactions.
+func (t *Table) Ends(ctx context.Context) ([]End, error) {
+	if err := t.lockTurn(ctx); err != nil {
+		return nil, err
+	}
+	defer t.unlockTurn()
+	if !t.isCurrent() {
+		if err := t.followLayout(); err != nil {
+			return nil, err
+		}
+	}
+	ends := make([]End, len(t.partitions))
+	for i := range ends {
+		l := t.partitions[i].log()
+		ends[i] = End{l, l.Frontiers().LogEnd}
+	}
+	return ends, nil
+}
+
+// hasPassed reports whether the index has all committed records below a result of Ends.
+func (t *Table) hasPassed(ends []End) bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	for i, end := range ends {
+		if t.partitions[i].next < end.Offset {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,125 @@
+package table
+
+import (
+	"fmt"
+	"log/slog"
+	"sync"
+
+	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/store/catalog"
+	"github.com/oncelog/oncelog/internal/store/hook"
+)
+
+// Options of a Registry.
+type Options struct {
+	Catalog  *catalog.Catalog
+	ReadOnly bool
+	Logger   func() *slog.Logger
+}
+
+// Registry has the open tables of a store. It is safe for concurrent use.
+type Registry struct {
+	o Options
+
+	mu     sync.Mutex
+	tables map[string]*Table // by topic; a table that has ended stays until it is closed or replaced
+}
+
+// NewRegistry returns a registry without tables.
+func NewRegistry(o Options) *Registry { return &Registry{o: o} }
+
+// Check returns an error if a topic cannot be a table.
+func (r *Registry) Check(name string) error {
+	_, err := r.check(name)
+	return err
+}
+
+func (r *Registry) check(name string) (id checkpoint.TopicID, err error) {
+	info, found := r.o.Catalog.Topic(name)
+	first := topic.Partition{Topic: name}
+	switch {
+	case !found:
+		return id, fmt.Errorf("%w: create the topic first, with CleanupCompact", catalog.ErrUnknownPartition)
+	case first.Internal():
+		return id, catalog.ErrInternalTopic
+	case len(info.Partitions) < info.Total:
+		return id, fmt.Errorf("%w: this directory has only %d of the topic's %d partitions", catalog.ErrPartitionMissing, len(info.Partitions), info.Total)
+	}
+	tenure, err := r.o.Catalog.Tenure(first)
+	if err != nil {
+		return id, err
+	}
+	if !hook.LiveConfig(tenure.Log).Compact {
+		return id, fmt.Errorf("%w: a table needs a topic whose Cleanup has CleanupCompact", catalog.ErrInvalidConfig)
+	}
+	return info.ID, nil
+}
+
+// Open returns the table of a topic, which may not have read anything yet. The caller must close it once.
+func (r *Registry) Open(name string) (*Table, error) {
+	id, err := r.check(name)
+	if err != nil {
+		return nil, err
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	t := r.tables[name]
+	if t == nil || t.id != id || t.hasEnded() {
+		t = &Table{registry: r, name: name, id: id, turn: make(chan struct{}, 1)}
+		if r.tables == nil {
+			r.tables = map[string]*Table{}
+		}
+		r.tables[name] = t
+	}
+	t.users++
+	return t, nil
+}
+
+// Close ends one use of the table.
+func (t *Table) Close() {
+	r := t.registry
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	t.users--
+	if t.users == 0 && r.tables[t.name] == t {
+		delete(r.tables, t.name)
+	}
+}
+
+// noteWriter records that the pipeline of a group changes the table. That is remembered after the pipeline has stopped,
+// because its last changes may still be hidden.
+func (t *Table) noteWriter(group string) {
+	r := t.registry
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if t.writers == nil {
+		t.writers = map[string]bool{}
+	}
+	t.writers[group] = true
+}
+
+// ChangedBy returns the open tables that a pipeline of a group has changed.
+func (r *Registry) ChangedBy(group string) (tables []*Table) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, t := range r.tables {
+		if t.writers[group] && !t.hasEnded() {
+			tables = append(tables, t)
+		}
+	}
+	return tables
+}
+
+// Usage returns the number of keys in the indexes of the open tables, and their bytes of memory.
+func (r *Registry) Usage() (keys, bytes int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, t := range r.tables {
+		t.mu.RLock()
+		keys += int64(t.index.count)
+		bytes += int64(t.index.slots) * slotBytes
+		t.mu.RUnlock()
+	}
+	return keys, bytes
+}
