@@ -44,7 +44,7 @@ func (s *Store) ReadTopic(ctx context.Context, topic string, each func(*Record) 
 		ends[i] = src.log.Frontiers().LogEnd
 	}
 	for i, src := range r.sources {
-		if err := s.awaitStable(ctx, src.log, ends[i]); err != nil {
+		if err := s.awaitStable(ctx, "ReadTopic", src.log, ends[i]); err != nil {
 			return fmt.Errorf("wait for the ongoing transactions in %s: %w", src.TopicPartition, err)
 		}
 	}
@@ -151,8 +151,8 @@ func (r *Reader) mayBeCleanedAhead(s *source) bool {
 	return err != nil || state.Rewritten > s.view.Position
 }
 
-// awaitStable waits until the last stable offset of a log has reached end.
-func (s *Store) awaitStable(ctx context.Context, l *log.Log, end int64) error {
+// awaitStable waits until the last stable offset of a log has reached end. waiter names the caller in a warning.
+func (s *Store) awaitStable(ctx context.Context, waiter string, l *log.Log, end int64) error {
 	f := l.Frontiers()
 	if f.LastStable >= end {
 		return nil
@@ -167,11 +167,11 @@ func (s *Store) awaitStable(ctx context.Context, l *log.Log, end int64) error {
 		return nil
 	}
 	if u, held, _ := s.Undecided(tp); held && briefly.Err() != nil && ctx.Err() == nil { // Wait returns any error.
-		s.warnings().Warn("ReadTopic waits for an ongoing transaction; if its program has crashed, a new producer with its id aborts it",
+		s.warnings().Warn(waiter+" waits for an ongoing transaction; if its program has crashed, a new producer with its id aborts it",
 			"partition", tp.String(), "transactional_id", u.TransactionalID)
 	}
 	return s.closedCause(tp, l, l.Wait(ctx, log.FrontierLastStable, end))
 }
 
-// stableWarnTime is how long ReadTopic waits for a transaction before it logs that.
+// stableWarnTime is how long awaitStable waits for a transaction before it logs that.
 const stableWarnTime = 3 * time.Second
