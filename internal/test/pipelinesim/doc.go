@@ -1,6 +1,7 @@
 // Package pipelinesim tests that Store.RunPipeline processes each record exactly once while its commits overlap. It
-// runs on a file system in memory. Even seeds have the workload of package totals, whose handler keeps state. Odd seeds
-// add up two inputs in windows of time, with MoreTopics, Flush and Tick.
+// runs on a file system in memory. The seeds take turns with three workloads. That of package totals keeps state in its
+// handler. The second adds up two inputs in windows of time, with MoreTopics, Flush and Tick. The third keeps the totals
+// in a table, deletes keys and joins, while other goroutines look keys up, rewrite the joined table and compact all tables.
 //
 // A history has a few lives of a store, and each life has a few rounds. In a round, a call with a random number of
 // workers runs while transactions add input, and a consumer follows the output. At a random file operation or record,
@@ -14,7 +15,7 @@
 //     The totals are those of these records. With windows, the sums are those of these records, each window is closed
 //     at most once, and no other record belongs to a closed window.
 //   - No transaction of a former worker is ongoing.
-//   - The output that the consumer has seen at ReadCommitted is still there.
+//   - The output that the consumer has seen at ReadCommitted is still there, and so is each total that a lookup has returned.
 //   - If a call with StopAtEnd has returned nil, all input from before that call has its output. Often the disk dies
 //     at the moment of that return.
 //

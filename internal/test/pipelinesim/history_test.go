@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -29,7 +30,7 @@ var (
 
 func TestHistories(t *testing.T) {
 	running = t
-	n := sample.Size[int64](200, 10)
+	n := sample.Size[int64](300, 15)
 	runner.Test(t, n, n)
 	isReplay := flag.Lookup("pipelinesim.seed").Value.String() != "0"
 	if !isReplay && overlaps.Load() == 0 {
@@ -72,6 +73,8 @@ type model struct {
 	fed  int                            // input records whose commit was acknowledged
 	done int                            // input records that a call with StopAtEnd has finished
 	seen [totals.PartitionsMax][]string // output that the consumer has read
+
+	lookedUp []string // the ends of the lines whose totals a table has returned
 }
 
 func run(seed uint64, _ bool) (counts, *rig.Violation) {
@@ -150,7 +153,7 @@ func (h *history) play() {
 // configure chooses the store and its topics.
 func (h *history) configure() {
 	const fsync, os = oncelog.DurabilityFsync, oncelog.DurabilityOS
-	h.workload = []workload{totalsWorkload, windowsWorkload}[h.seed%2]
+	h.workload = []workload{totalsWorkload, windowsWorkload, tablesWorkload}[h.seed%3]
 	h.mem = vfs.NewMem()
 	h.mem.SetTuning(rig.Tuning(h.seed))
 	h.options = oncelog.Options{
@@ -191,6 +194,12 @@ func (l *life) check(ctx context.Context) (totals.Result, error) {
 		lines := result.Lines[partition]
 		if len(lines) < len(seen) || !slices.Equal(lines[:len(seen)], seen) {
 			l.failf("the output of partition %d is\n%q, but the consumer has seen\n%q", partition, lines, seen)
+		}
+	}
+	output := strings.Join(slices.Concat(result.Lines[:]...), "\n") + "\n"
+	for _, end := range promised.lookedUp {
+		if !strings.Contains(output, end) {
+			l.failf("a lookup has returned%q, which was never committed", end)
 		}
 	}
 	return result, nil

@@ -81,6 +81,9 @@ func (h *history) live(work func(*life)) {
 		l.goroutines.Wait()
 		_ = l.store.Close(context.Background()) // It only waits for the first Close.
 	}()
+	if h.workload.beside != nil && hasOngoing(l.store) {
+		h.count("starts with an ongoing transaction in a table", 1)
+	}
 	h.must(h.workload.create(ctx, l.store, h.topics))
 	h.must(l.feed(1, 20))
 	l.goroutines.Go(l.consume)

@@ -118,6 +118,13 @@ func (l *life) playRound(e event) {
 	l.round.Store(r)
 	defer l.round.Store(nil)
 	spawn(func() { r.judge(first, r.call(ctx, first)) })
+	for _, work := range l.workload.beside {
+		spawn(func() {
+			if err := r.noteBroken(work(ctx, r)); ctx.Err() == nil {
+				r.expect("the work beside the pipeline", err)
+			}
+		})
+	}
 	if e != crashAtEnd {
 		spawn(func() {
 			err := l.feed(4, 10)

@@ -19,6 +19,8 @@ type workload struct {
 	// newHandler returns the state of one call, and sets the options that the workload needs.
 	newHandler func(*oncelog.PipelineOptions) handler
 	check      func(context.Context, *oncelog.Store) (totals.Result, error)
+	// beside has what runs in each round at the same time as the pipeline, each on its own goroutine.
+	beside []func(context.Context, *round) error
 }
 
 type handler interface {
