@@ -111,7 +111,7 @@ func TestRemedies_WithoutAnswer(t *testing.T) {
 	})
 	silent := listen(func(conn *net.TCPConn) { _, _ = io.Copy(io.Discard, conn) })
 	for _, address := range []string{guarded.Addrs()[1], resets, silent} {
-		for _, line := range []string{"cluster status"} {
+		for _, line := range []string{"topic list", "user list", "cluster status"} {
 			got := failure(t, strings.Fields(line+" --timeout 50ms --server "+address)...)
 			if strings.Count(got, "--client-config") != 1 {
 				t.Errorf("%s must name --client-config once: %s", line, got)

@@ -129,7 +129,7 @@ func askMetadata(ctx context.Context, server *kgo.Broker, withTopics bool) (*kms
 // reach waits for the answer to a first request, and explains its failure.
 func (f *Flags) reach(ctx context.Context, ping func(context.Context) error) error {
 	if err := f.Within(ctx, func(ctx context.Context) error { return awaitAnswer(ctx, ping) }); err != nil {
-		return fmt.Errorf("connect to %s: %w%s", f.Servers(), err, f.bypassedHint(err))
+		return fmt.Errorf("connect to %s: %w%s", f.Servers(), f.ExplainUnanswered(err), f.bypassedHint(err))
 	}
 	return nil
 }
