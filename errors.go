@@ -46,7 +46,7 @@ var (
 	ErrBatchTooLarge    = log.ErrBatchTooLarge                  // larger than a segment may be
 	ErrOutOfOrder       = producerstate.ErrOutOfOrderSequence   // the batch neither continues its producer's sequence nor is a known retry
 	ErrDuplicate        = producerstate.ErrDuplicateSequence    // known to be stored, but not as one of the last five batches
-	ErrFenced           = producerstate.ErrInvalidProducerEpoch // a newer instance of the producer has written
+	ErrFenced           = producerstate.ErrInvalidProducerEpoch // a partition has a newer epoch of the producer; Commit returns ErrProducerFenced
 	ErrTxnState         = producerstate.ErrInvalidTxnState      // the batch does not fit the state of its transaction
 	ErrTooManyProducers = producerstate.ErrTooManyProducers     // a broker's limit leaves no room for a new producer; try again later
 
@@ -163,6 +163,13 @@ var (
 	// ErrAbortNeeded: something that was sent in the transaction is lost, so it cannot be
 	// committed. Abortable; it wraps the reason.
 	ErrAbortNeeded = errors.New("oncelog: not all of the transaction is there: abort it")
+	// ErrProducerFenced: a newer producer has the transactional id, or the transaction was aborted after its timeout or
+	// by an operator. Fatal.
+	ErrProducerFenced = txn.ErrProducerFenced
+	// ErrConcurrent: another request for the transactional id is in progress, or Store.Transact has got no turn. Retriable.
+	ErrConcurrent = txn.ErrConcurrent
+	// ErrUnavailable: the transaction log or a partition cannot be used at the moment. Retriable.
+	ErrUnavailable = txn.ErrUnavailable
 	// ErrNotSent: the Ack is from a Send that returned an error. Fatal.
 	ErrNotSent = errors.New("oncelog: the record was not sent: see the error of Send")
 	// ErrNotTwoPhase: Prepare and Resolve need ProducerOptions.TwoPhase. Fatal.
@@ -188,12 +195,12 @@ var errPartlySent = errors.New("oncelog: only the first records were sent, and t
 
 // ClassOf returns the class of an error of a producer, transaction, group, queue or append. The class
 // determines what to do next:
-//   - After ClassRetriable, repeat the call. Examples are txn.ErrConcurrent, txn.ErrUnavailable, ErrNoSpace and
+//   - After ClassRetriable, repeat the call. Examples are ErrConcurrent, ErrUnavailable, ErrNoSpace and
 //     ErrUnstable.
 //   - After ClassAbortable, call Abort, and then begin a new transaction. Examples are ErrAbortNeeded and
 //     ErrLockExpired. An abort does not move a Reader back, so also call Reader.ToCommitted. Otherwise the next
 //     commit skips the input of the aborted transaction.
-//   - After ClassFatal, create a new producer or correct the program. Examples are txn.ErrProducerFenced and
+//   - After ClassFatal, create a new producer or correct the program. Examples are ErrProducerFenced and
 //     ErrTxnEnded. A wrong request has this class too, such as one with a missing topic or a record that is too large.
 //   - After ClassUnknown, the call may have succeeded. For example, the context of Commit ended after the
 //     decision was appended.

@@ -73,7 +73,7 @@ func ExampleStore_RunPipeline_totals() {
 func addUp(ctx context.Context, store *oncelog.Store) error {
 	// Load reads the totals and the changes of the last hour.
 	state := oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, CompactionLagMax: time.Hour}
-	if err := errors.Join(ensureTopic(ctx, store, "totals", state), ensureTopic(ctx, store, "dead", oncelog.TopicConfig{})); err != nil {
+	if err := errors.Join(store.EnsureTopic(ctx, "totals", state), store.EnsureTopic(ctx, "dead", oncelog.TopicConfig{})); err != nil {
 		return err
 	}
 	var mu sync.Mutex // The workers share the map, but none of its entries.
@@ -130,14 +130,6 @@ func deadLetter(r *oncelog.Record, cause error) oncelog.Message {
 			{Key: "error", Value: fmt.Appendf(nil, "%.200s", cause)},
 		},
 	}
-}
-
-// ensureTopic creates a topic unless it exists.
-func ensureTopic(ctx context.Context, store *oncelog.Store, name string, config oncelog.TopicConfig) error {
-	if err := store.CreateTopic(ctx, name, config); !errors.Is(err, oncelog.ErrTopicExists) {
-		return err
-	}
-	return nil
 }
 
 // One pipeline passes the records of two topics to another system, with one request for each transaction.

@@ -170,6 +170,8 @@ func (o *ReaderOptions) validate() error {
 //
 // Under the race detector, the key and value of a record are overwritten as soon as that is allowed, so that even a small
 // test shows a program that keeps them.
+//
+// A Record has the String of TopicPartition, so %v prints only its partition.
 type Record struct {
 	TopicPartition
 	Offset    int64

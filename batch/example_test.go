@@ -72,3 +72,24 @@ func ExampleRules() {
 	fmt.Println(err)
 	// Output: batch: invalid record: record 0 at byte 0 of the records: null key in a compacted topic
 }
+
+func ExampleHeaders_Get() {
+	var w batch.Builder
+	w.Reset(nil, batch.Plain)
+	w.Add(0, nil, nil, batch.RecordHeader{Key: "trace", Value: []byte("a1")}, batch.RecordHeader{Key: "null"},
+		batch.RecordHeader{Key: "trace", Value: []byte("b2")})
+	b, _ := w.Finish()
+
+	var records batch.Records
+	defer records.Close()
+	for records.Reset(b); records.Next(); {
+		for _, key := range []string{"trace", "null", "Trace"} {
+			value, found := records.Record().Headers.Get(key)
+			fmt.Printf("%s: %q %t\n", key, value, found)
+		}
+	}
+	// Output:
+	// trace: "b2" true
+	// null: "" true
+	// Trace: "" false
+}

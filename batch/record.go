@@ -61,6 +61,17 @@ func (h Headers) All() iter.Seq2[[]byte, []byte] {
 	}
 }
 
+// Get returns the value of the last header with a key, as Kafka's lastHeader does, and reports whether there is one. A nil
+// value is null. It is valid as long as its record.
+func (h Headers) Get(key string) (value []byte, found bool) {
+	for k, v := range h.All() {
+		if string(k) == key {
+			value, found = v, true
+		}
+	}
+	return value, found
+}
+
 // Append appends copies of all headers to dst. The copies stay valid when the batch is
 // gone.
 func (h Headers) Append(dst []RecordHeader) []RecordHeader {

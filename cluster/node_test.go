@@ -113,6 +113,14 @@ func TestLead_ExactlyOnce(t *testing.T) {
 			if err := store.CreateTopic(ctx, "own", oncelog.TopicConfig{}); !errors.Is(err, oncelog.ErrNotLeader) && ctx.Err() == nil {
 				t.Errorf("a follower makes a topic: %v", err)
 			}
+			for _, err := range []error{store.EnsureTopic(ctx, "own", oncelog.TopicConfig{}), store.LoadOnceIDs(ctx, "orders")} {
+				if !errors.Is(err, oncelog.ErrNotLeader) && ctx.Err() == nil {
+					t.Errorf("a call that needs the leader returns %v", err)
+				}
+			}
+			if err := store.EnsureTopic(ctx, "orders", oncelog.TopicConfig{}); err != nil && ctx.Err() == nil {
+				t.Errorf("a follower refuses a topic that exists: %v", err)
+			}
 			values, err := read(ctx, store, "bills", len(orders))
 			if err == nil {
 				bills <- values

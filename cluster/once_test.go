@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"testing"
@@ -29,6 +30,9 @@ func TestSendOnce_ChangeOfLeader(t *testing.T) {
 		attempts := 0
 		err := nodes[leader].Lead(ctx, func(ctx context.Context, store *oncelog.Store) error {
 			attempts++ // A busy machine can cause an election.
+			if err := errors.Join(store.EnsureTopic(ctx, "orders", oncelog.TopicConfig{}), store.LoadOnceIDs(ctx, "orders")); err != nil {
+				return err
+			}
 			producer, err := store.NewProducer(ctx, oncelog.ProducerOptions{})
 			if err != nil {
 				return err

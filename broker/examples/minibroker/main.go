@@ -58,8 +58,7 @@ func run(ctx context.Context, args []string) (err error) {
 	}
 	defer func() { err = errors.Join(err, store.Close(context.Background())) }()
 	for _, topic := range args[2:] {
-		err := store.CreateTopic(ctx, topic, oncelog.TopicConfig{Partitions: 3})
-		if err != nil && !errors.Is(err, oncelog.ErrTopicExists) {
+		if err := store.EnsureTopic(ctx, topic, oncelog.TopicConfig{Partitions: 3}); err != nil {
 			return err
 		}
 	}

@@ -54,8 +54,7 @@ func run(ctx context.Context, args []string) (err error) {
 func lead(ctx context.Context, store *oncelog.Store, front *cluster.Forwarder) (err error) {
 	// A new leader reads the changes of the last hour, and the cleaner leaves it ten minutes for that.
 	config := oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, CompactionLagMin: 10 * time.Minute, CompactionLagMax: time.Hour}
-	err = store.CreateTopic(ctx, "kv", config)
-	if err != nil && !errors.Is(err, oncelog.ErrTopicExists) {
+	if err := store.EnsureTopic(ctx, "kv", config); err != nil {
 		return err
 	}
 	producer, err := store.NewProducer(ctx, oncelog.ProducerOptions{})

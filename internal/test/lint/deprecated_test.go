@@ -9,6 +9,7 @@ import (
 	"maps"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -16,7 +17,7 @@ import (
 
 // TestDeprecated_Unused fails if code other than tests uses a deprecated name of the module. A
 // deprecated declaration may, and so may the methods of a deprecated type and package hook. Names that only a
-// store needs are deprecated for programs alone.
+// store or the command needs are deprecated for programs alone.
 func TestDeprecated_Unused(t *testing.T) {
 	old, folders := deprecations{}, map[string][]*source{}
 	for _, s := range load(t) {
@@ -49,8 +50,8 @@ func TestDeprecated_Unused(t *testing.T) {
 	}
 }
 
-// forStore marks the names that the module itself goes on using.
-const forStore = "\nDeprecated: only a store needs this."
+// forModule marks the names that the module itself goes on using.
+var forModule = regexp.MustCompile(`\nDeprecated: only (a store|the command) needs this\.`)
 
 // deprecations has names as "package Name", "package Type.Method" or "package .Field".
 type deprecations map[string]bool
@@ -60,7 +61,7 @@ func (old deprecations) collect(s *source) {
 	add := func(name string, comments ...*ast.CommentGroup) {
 		for _, c := range comments {
 			text := "\n" + c.Text()
-			if strings.Contains(text, "\nDeprecated: ") && !strings.Contains(text, forStore) {
+			if strings.Contains(text, "\nDeprecated: ") && !forModule.MatchString(text) {
 				old[path.Join(module, s.pkg())+" "+name] = true
 			}
 		}

@@ -102,6 +102,29 @@ func TestSendOnce_EmptyCallLoads(t *testing.T) {
 	wantStoredValues(t, b.Store, "a")
 }
 
+func TestLoadOnceIDs(t *testing.T) {
+	ctx := t.Context()
+	b := newOnceBed(t, oncelog.Options{}, oncelog.TopicConfig{})
+	b.send("a", false)
+	check(b.CreateTopic(ctx, "brief", oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionAge: time.Second}))
+	b.crash()
+	err := b.LoadOnceIDs(ctx, "t")
+	if ids := b.Metrics().OnceIDs; err != nil || ids != 1 {
+		t.Errorf("the call returns %v, and has loaded %d ids", err, ids)
+	}
+	b.send("a", true)
+	wantRefusal(t, b.LoadOnceIDs(ctx, "unknown"), oncelog.ErrUnknownPartition)
+	wantRefusal(t, b.LoadOnceIDs(ctx, "brief"), oncelog.ErrInvalidConfig)
+	wantRefusal(t, b.LoadOnceIDs(ctx, "__consumer_offsets"), oncelog.ErrInternalTopic)
+	wantRefusal(t, b.LoadOnceIDs(ended(), "t"), context.Canceled)
+	check(b.Close(ctx))
+	wantRefusal(t, b.LoadOnceIDs(ctx, "t"), oncelog.ErrClosed)
+
+	s := must(oncelog.Open("data", oncelog.Options{FS: b.mem, ReadOnly: true}))
+	wantRefusal(t, s.LoadOnceIDs(ctx, "t"), oncelog.ErrReadOnly)
+	check(s.Close(ctx))
+}
+
 // The only caller leaves, and the bucket fails for an hour in the middle of a window that exceeds the cache.
 func TestSendOnce_LoadsOnceWithoutCaller(t *testing.T) {
 	sample.Slow(t)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"reflect"
 	"sync"
 	"testing"
 	"time"
@@ -120,4 +121,34 @@ func TestProperty_OfKafka(t *testing.T) {
 	if got, err := openMem(t, fs).Property("cluster.id"); got != "5L6g3nShT-eMCtK--X86sw" || err != nil {
 		t.Errorf("Property = %q, %v", got, err)
 	}
+}
+
+func TestEnsureTopic(t *testing.T) {
+	ctx, mem := t.Context(), oncelog.NewMemFS()
+	s := newStore(t, 1, oncelog.Options{FS: mem, Durability: oncelog.DurabilityOS})
+	var callers sync.WaitGroup
+	for range 8 {
+		callers.Go(func() {
+			if err := s.EnsureTopic(ctx, "new", oncelog.TopicConfig{Partitions: 2}); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	callers.Wait()
+	check(s.Transact(ctx, sending("kept", 0)))
+	before := s.Topics()
+	check(s.EnsureTopic(ctx, "t", oncelog.TopicConfig{Partitions: 5, Cleanup: oncelog.CleanupCompact, Durability: oncelog.DurabilityFsync}))
+	if after := s.Topics(); !reflect.DeepEqual(after, before) || must(s.Topic("new")).Total != 2 {
+		t.Errorf("the topics were %+v, and are %+v", before, after)
+	}
+	wantRefusal(t, s.EnsureTopic(ctx, "no name", oncelog.TopicConfig{}), oncelog.ErrInvalidTopicName)
+	check(s.Close(ctx))
+	wantRefusal(t, s.EnsureTopic(ctx, "t", oncelog.TopicConfig{}), oncelog.ErrClosed)
+
+	s = must(oncelog.Open(s.Dir(), oncelog.Options{FS: mem, ReadOnly: true}))
+	check(s.EnsureTopic(ctx, "t", oncelog.TopicConfig{}))
+	wantRefusal(t, s.EnsureTopic(ctx, "other", oncelog.TopicConfig{}), oncelog.ErrReadOnly)
+	wantValues(t, s, "kept")
+	check(s.Close(ctx))
+	wantRefusal(t, s.EnsureTopic(ctx, "t", oncelog.TopicConfig{}), oncelog.ErrClosed)
 }

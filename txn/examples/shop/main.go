@@ -21,7 +21,6 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/batch"
 )
 
 // settings are the flags that the service itself needs.
@@ -73,8 +72,8 @@ func run(ctx context.Context, store *oncelog.Store, set settings, serve func(con
 	if err != nil {
 		return err
 	}
-	for _, topic := range []string{"orders", "payments"} { // An empty call only loads the ids, so that no request waits for them.
-		if _, _, err := producer.SendOnce(ctx, topic, "", oncelog.Message{}); !errors.Is(err, batch.ErrInvalidRecord) {
+	for _, topic := range []string{"orders", "payments"} {
+		if err := store.LoadOnceIDs(ctx, topic); err != nil {
 			return err
 		}
 	}
@@ -89,8 +88,7 @@ func createTopics(ctx context.Context, store *oncelog.Store) error {
 	table := oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, CompactionLagMax: 10 * time.Minute, TombstoneAge: 10 * time.Minute}
 	topics := map[string]oncelog.TopicConfig{"orders": {}, "payments": {}, "receipts": {}, "prices": table, "waiting": table}
 	for name, config := range topics {
-		err := store.CreateTopic(ctx, name, config)
-		if err != nil && !errors.Is(err, oncelog.ErrTopicExists) {
+		if err := store.EnsureTopic(ctx, name, config); err != nil {
 			return err
 		}
 	}
