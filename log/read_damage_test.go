@@ -344,3 +344,21 @@ func TestRead_DamageIsReportedToTheOperator(t *testing.T) {
 		}
 	}
 }
+
+// TestRead_GapBeyondEarlierEnd: a reader has loaded the frontiers, and stalls. Meanwhile the log grows, and loses the
+// records around the end that the reader has seen. That is no damage.
+func TestRead_GapBeyondEarlierEnd(t *testing.T) {
+	m := newMachine(t, Config{Compact: true})
+	for _, offset := range []int64{0, 20, 21} {
+		_, err := m.l.AppendReplica(t.Context(), m.placed(offset, plain(1, "x")), ReplicaOptions{})
+		m.ok(err)
+	}
+	const earlierEnd = 10
+	f := newFetched()
+	defer f.Close()
+	f.Frontiers = Frontiers{LastStable: earlierEnd, HighWatermark: earlierEnd, LogEnd: earlierEnd}
+	f.from, f.next = 5, 5
+	if err := m.l.fill(f, earlierEnd, ReadOptions{BytesMax: DefaultReadBytes}); err != nil || f.Len() != 0 || f.NextOffset() != earlierEnd {
+		t.Errorf("the read returns %d bytes up to offset %d and the error %v, want nothing up to %d", f.Len(), f.NextOffset(), err, earlierEnd)
+	}
+}
