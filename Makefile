@@ -76,7 +76,7 @@ api: ## add new exported names to the listings that keep the API compatible
 costs: ## rewrite the counts of work in internal/test/costs/costs.txt; make test-ci fails if they are stale
 	$(GO) test -vet=off -tags $(TAGS) -count=1 -timeout 30m -run '^TestCosts$$' ./internal/test/costs -costs.update
 
-costs-since: ## count the same work for an earlier commit, and print the large differences: COMMIT=commit
+costs-since: ## count the same work for an earlier commit, and fail if a count has doubled since: COMMIT=commit
 	@GO="$(GO)" ./scripts/costs-since.sh '$(COMMIT)'
 
 clean: ## remove built files and cached test results

@@ -2,6 +2,7 @@
 # "make costs-since": costs-since.sh COMMIT runs the suite internal/test/costs of this checkout on the product of an
 # earlier commit, from release 0.7.0 on. It prints the operations that the commit lacks, the counts that grew too much
 # with the size of a store, and those that have more than doubled or halved since. All counts stay in bin/costs.
+# It fails if a count has more than doubled, unless explained.txt in that suite gives the reason.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 go=${GO:-go} suite=internal/test/costs
@@ -18,6 +19,13 @@ git archive "$commit" | tar -x -C "$source"
 rm -rf "${source:?}/$suite"
 cp -R "$suite" "$source/$suite"
 
+# An explanation applies only if the cost was added after the commit.
+while read -r last rest; do
+	if git merge-base --is-ancestor "$commit" "$last"; then echo "$last $rest"; fi
+done < <(grep '^[^#]' "$suite/explained.txt") >"$source/$suite/explained.txt"
+
 cd "$source/$suite"
-"$go" test -vet=off -timeout 30m -run '^TestCosts$' -costs.earlier="$source.txt"
+status=0
+"$go" test -vet=off -timeout 30m -run '^TestCosts$' -costs.earlier="$source.txt" || status=$?
 echo "The counts of $commit are in bin/costs/$commit.txt, and those of this checkout in $suite/costs.txt."
+exit "$status"

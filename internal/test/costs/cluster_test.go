@@ -196,6 +196,7 @@ func (c *trio) count(f func()) counts {
 	c.settle()
 	cost := c.total().minus(before)
 	cost[fetches], cost[reads], cost[allocs], cost[allocated] = unknown, unknown, unknown, unknown
+	cost[statements], cost[wakeups], cost[micros] = unknown, unknown, unknown
 	return cost
 }
 

@@ -1,25 +1,40 @@
 // Package costs counts the work of ordinary operations, so that no change makes one of them expensive unnoticed. It
-// never times them. Each operation runs on stores of several shapes, such as many partitions or many aborted
-// transactions, at a usual size and at ten times that. The counts are in costs.txt, whose head explains the columns.
+// never times them on a real clock. Each operation runs on stores of several shapes, such as many partitions or many
+// aborted transactions, at a usual size and at ten times that. The counts are in costs.txt, whose head explains the
+// columns.
 //
 //	go test ./internal/test/costs -run 'TestCosts/20_commits'  # check one operation
+//	go test ./internal/test/costs -short                       # leave out the statements and the wakeups
 //	make costs                                                 # rewrite costs.txt
+//	make test-bugs PKG=./internal/test/costs                   # check that the table finds its seeded bugs
 //	make costs-since COMMIT=95ff4b85                           # compare costs.txt with an earlier commit
 //
 // # Two checks
 //
 // A cost grows only with what the operation must touch. Each operation declares that in its needs, and each shape
 // declares what its larger size has more of. If the two have something in common, a count may grow fifteen times, and
-// otherwise by half. Rewriting the file does not silence this check.
+// otherwise by half. The statements may then grow by only one per cent, so that the shortest loop over all partitions
+// fails. Rewriting the file does not silence this check.
 //
 // A count stays within a quarter of the one in the file. A count that falls so far fails too, because its old value would
 // hide a later rise. A few calls, allocations or kilobytes make no difference in either check.
 //
 // # Add an operation or a shape
 //
-// Add an entry to operations, nodeOperations, clusterOperations or shapes, and run "make costs". Use only the public API,
-// and no helper of another suite, because this folder is copied into earlier releases. Reach a newer method through a
-// type assertion, and count nothing if it is missing. Its rows are then absent.
+// Add an entry to operations, brokerOperations, nodeOperations, clusterOperations or shapes, and run "make costs". This
+// command writes only the rows of one operation:
+//
+//	go test ./internal/test/costs -run 'TestCosts/20_commits$' -costs.update
+//
+// Use only the public API, and no helper of another suite, because this folder is copied into earlier releases. Reach a
+// newer method through a type assertion or reflection, and count nothing if it is missing. Its rows are then absent.
+//
+// # How statements are counted
+//
+// A test cannot read Go's coverage counters while it runs. The suite therefore adds counters of its own to copies of the
+// product's source files, compiles itself with them, and repeats each operation in that program. The build takes about
+// half a minute of processor time after a change of the product. Statements that depend on the processor or the machine
+// are not counted.
 //
 // # Why a busy machine gives the same verdict
 //
@@ -27,17 +42,16 @@
 // synctest, with one processor and without garbage collection. Time passes only while all goroutines wait, so the load
 // of the machine changes at most their order. A count fails only if it is wrong in five attempts in a row.
 //
-// A cluster of one node runs in the same way. Three nodes need sockets, and therefore real time. Heartbeats, elections
-// and checkpoints then add work at random, so these rows have only the counts of the file system, and the least of
-// several rounds. They leave out the two files that a node writes whenever it pauses.
+// A broker and a cluster of one node run in the same way. Three nodes need sockets, and therefore real time. Heartbeats,
+// elections and checkpoints then add work at random, so these rows have only the counts of the file system, and the
+// least of several rounds. They leave out the two files that a node writes whenever it pauses.
 //
 // # What it cannot see
 //
-//   - Work of the processor that allocates nothing and calls no file system, such as a loop over all partitions that a
-//     producer has used, or over a mapping. Go's coverage counters would show it, but a test cannot read them while it
-//     runs, and they need a second build of the product. The benchmarks cover such work.
-//   - Waiting, contention and the batching of concurrent callers, because each operation has one caller.
-//   - The broker, the network and tiered storage.
+//   - How long a statement takes. A copy, a checksum or a call of another module counts once, whatever its size. Of the
+//     standard library, only package slices is counted. The benchmarks cover such work.
+//   - Contention and the batching of concurrent callers, because each operation has one caller.
+//   - The network and tiered storage.
 //   - Reads in place and direct writes, which the file system in memory does not offer. All reads copy their bytes.
-//   - Allocations under the race detector, which empties pools at random.
+//   - Allocations and statements under the race detector, which empties pools at random.
 package costs

@@ -26,7 +26,12 @@ const (
 	searchByTime = "A search by time reads up to 1 MiB from the position that the index gives, and never more."
 	erasure      = "The erasure that follows overwrites what the journal has had since the last one."
 	sealing      = "The last segment is sealed first, which writes its indexes and the state of its producers."
+	upkeep       = "Maintenance looks at all partitions every few seconds."
+	staleOffsets = "A change of topics looks for their offsets in each group."
 )
+
+// searching is the noise of an operation that makes up to 100 binary searches, each with a few more steps in a larger store.
+var searching = counts{statements: 3000}
 
 const bulkSize = "The topic has a tenth of the size in megabytes."
 
@@ -34,12 +39,12 @@ const bulkSize = "The topic has a tenth of the size in megabytes."
 var operations = []operation{
 	{name: "Open", needs: needs{touches: everything}, run: open},
 	{name: "Open after a kill", needs: needs{touches: everything}, run: openAfterKill},
-	{name: "Close after a commit", needs: needs{touches: allPartitions, lists: producers, why: "Close writes the state of all producers of a partition that has changed."}, run: func(s *site) {
+	{name: "Close after a commit", needs: needs{touches: allPartitions, lists: producers, walks: segments, why: "Close writes the state of all producers of a partition that has changed."}, run: func(s *site) {
 		s.commit()
 		s.count(s.close)
 	}},
-	{name: "an idle minute", run: idleMinute},
-	{name: "an idle minute with a waiting reader", needs: needs{touches: partitions}, run: func(s *site) {
+	{name: "an idle minute", needs: needs{walks: allPartitions, why: upkeep}, run: idleMinute},
+	{name: "an idle minute with a waiting reader", needs: needs{touches: partitions, walks: otherPartitions, why: upkeep}, run: func(s *site) {
 		r := newReader(s.store, oncelog.Latest())
 		defer r.Close()
 		minute, cancel := context.WithTimeout(ctx, time.Minute)
@@ -58,8 +63,8 @@ var operations = []operation{
 		}))
 		appends(s)
 	}},
-	{name: "an append and its checkpoint", needs: needs{lists: allPartitions, why: oneFile}, run: checkpoint},
-	{name: "100 calls of Send, each with a Flush", run: func(s *site) {
+	{name: "an append and its checkpoint", needs: needs{lists: allPartitions, walks: segments, why: oneFile}, run: checkpoint},
+	{name: "100 calls of Send, each with a Flush", needs: needs{walks: otherPartitions, why: "Flush looks at all partitions that the producer has used."}, run: func(s *site) {
 		s.repeat(100, func() {
 			must(s.producer().SendTo(ctx, first, message))
 			check(s.producer().Flush(ctx))
@@ -71,7 +76,7 @@ var operations = []operation{
 		}
 	}},
 	{name: "500 calls of SendOnceAsync, and their waits", run: webhook},
-	{name: "100 calls of Ack.Record", run: readBack},
+	{name: "100 calls of Ack.Record", needs: needs{noise: searching}, run: readBack},
 	{name: "the first SendOnce", needs: needs{touches: partitions | segments, lists: records, why: searchByTime}, run: func(s *site) {
 		if send := sendOnce(s); send != nil {
 			sleep(10 * time.Minute) // No record is within the window any more.
@@ -108,7 +113,7 @@ var operations = []operation{
 			s.count(func() { expect("handled records", run(), s.sample.records) })
 		}
 	}},
-	{name: "a pipeline over one new record", needs: needs{touches: partitions}, run: func(s *site) {
+	{name: "a pipeline over one new record", needs: needs{touches: partitions, walks: producers, noise: searching}, run: func(s *site) {
 		if run := pipeline(s.store); run != nil {
 			run()
 			s.appendOne()
@@ -148,7 +153,7 @@ var operations = []operation{
 		s.count(func() { check(store.ReadTopic(ctx, orders, tally(&n))) })
 		expect("records", n, s.sample.records)
 	}},
-	{name: "20 appends that a reader follows", needs: needs{touches: partitions}, run: func(s *site) {
+	{name: "20 appends that a reader follows", needs: needs{touches: partitions, noise: searching}, run: func(s *site) {
 		r := newReader(s.store, oncelog.Latest())
 		defer r.Close()
 		s.repeat(20, func() {
@@ -159,7 +164,7 @@ var operations = []operation{
 			}
 		})
 	}},
-	{name: "100 fetches of a new record", run: func(s *site) {
+	{name: "100 fetches of a new record", needs: needs{noise: searching}, run: func(s *site) {
 		offset := end(s) - 1
 		s.repeat(100, func() { fetch(s, offset) })
 	}},
@@ -189,8 +194,8 @@ var operations = []operation{
 		check(q.Close(ctx))
 	}},
 
-	{name: "creating a topic", run: createTopic},
-	{name: "deleting a small topic", needs: needs{lists: allPartitions, why: oneFile + "\n" + erasure}, run: func(s *site) { deleteTopic(s, bills) }},
+	{name: "creating a topic", needs: needs{walks: groups, why: staleOffsets}, run: createTopic},
+	{name: "deleting a small topic", needs: needs{lists: allPartitions, walks: groups, why: oneFile + "\n" + erasure}, run: func(s *site) { deleteTopic(s, bills) }},
 	{name: "deleting the large topic", needs: needs{touches: partitions | segments, lists: otherPartitions | groups, why: "Each group loses its offsets.\n" + erasure}, run: func(s *site) { deleteTopic(s, orders) }},
 	{name: "retention of all records", needs: needs{touches: partitions | segments, lists: otherPartitions | producers | aborts, why: sealing + "\n" + erasure}, run: func(s *site) {
 		check(s.store.AlterTopic(ctx, orders, oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionAge: time.Minute}))
@@ -208,17 +213,17 @@ var operations = []operation{
 var nodeOperations = []operation{
 	{name: "one node: Open", needs: needs{touches: everything}, run: open},
 	{name: "one node: Open after a kill", needs: needs{touches: everything}, run: openAfterKill},
-	{name: "one node: an idle minute", needs: needs{why: "An idle node writes every two seconds, to notice a disk that hangs."}, run: idleMinute},
+	{name: "one node: an idle minute", needs: needs{walks: allPartitions, why: "An idle node writes every two seconds, to notice a disk that hangs."}, run: idleMinute},
 	{name: "one node: 100 appends", run: appends},
-	{name: "one node: an append and its checkpoint", run: checkpoint},
+	{name: "one node: an append and its checkpoint", needs: needs{walks: allPartitions, why: upkeep}, run: checkpoint},
 	{name: "one node: 20 commits", run: commits},
-	{name: "one node: creating a topic", run: createTopic},
-	{name: "one node: appending 8 MB in bulk", run: func(s *site) { s.countWithMinutes(1, func() { appendBulk(&s.client, bills, 8) }) }},
-	{name: "one node: deleting a bulk topic", needs: needs{why: bulkSize}, run: func(s *site) {
+	{name: "one node: creating a topic", needs: needs{walks: groups, why: staleOffsets}, run: createTopic},
+	{name: "one node: appending 8 MB in bulk", needs: needs{walks: allPartitions, why: upkeep}, run: func(s *site) { s.countWithMinutes(1, func() { appendBulk(&s.client, bills, 8) }) }},
+	{name: "one node: deleting a bulk topic", needs: needs{walks: allPartitions | groups, why: bulkSize}, run: func(s *site) {
 		appendBulk(&s.client, bills, s.sample.size/10)
 		s.count(func() { check(s.store.DeleteTopic(ctx, bills)) })
 	}},
-	{name: "one node: deleting a bulk topic, and the next minute", needs: needs{why: bulkSize}, run: func(s *site) {
+	{name: "one node: deleting a bulk topic, and the next minute", needs: needs{walks: allPartitions | groups, why: bulkSize}, run: func(s *site) {
 		appendBulk(&s.client, bills, s.sample.size/10)
 		deleteTopic(s, bills)
 	}},

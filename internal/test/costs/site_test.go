@@ -5,14 +5,16 @@ import (
 	"fmt"
 	"net"
 	"runtime"
+	"runtime/metrics"
 	"strconv"
-	"sync"
 	"testing/synctest"
 	"time"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/cluster"
+	"github.com/oncelog/oncelog/internal/test/costs/counter"
 )
 
 const (
@@ -122,10 +124,23 @@ type site struct {
 	client
 	disk   *disk
 	sample *sample
-	isNode bool          // the store is that of a cluster with one node
-	node   *cluster.Node // nil unless such a store is open
-	cost   *counts       // nil until the operation has been counted
+	role   role
+	cost   *counts // nil until the operation has been counted
+
+	node   *cluster.Node  // nil unless the store of a node is open
+	broker *broker.Broker // nil unless a broker serves the store
+	conn   net.Conn       // to the broker
+	frame  []byte         // the last request or response
 }
+
+// A role is the way in which a site uses its store.
+type role int
+
+const (
+	asLibrary role = iota
+	asBroker
+	asNode // of a cluster with one node
+)
 
 // storeOptions has the defaults, except for smaller buffers, which keep the suite fast, and for the limits that
 // would depend on the machine. With parallel recovery, the scheduler would decide how many buffers are allocated.
@@ -134,13 +149,16 @@ func storeOptions(d *disk) oncelog.Options {
 }
 
 func (s *site) open() {
-	if !s.isNode {
+	if s.role != asNode {
 		o := storeOptions(s.disk)
 		o.TailBytes = 1 << 20 // A node refuses this option.
 		s.client = client{store: must(oncelog.Open(dir, o))}
+		if s.role == asBroker {
+			s.serve()
+		}
 		return
 	}
-	l := &quietListener{closed: make(chan struct{})}
+	l := newPipeListener()
 	s.node = must(cluster.Open(dir, cluster.Options{Peers: map[int32]string{0: l.Addr().String()}, Listener: l, Store: storeOptions(s.disk)}))
 	limited, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -158,8 +176,12 @@ func leadingStore(ctx context.Context, n *cluster.Node) (store *oncelog.Store, e
 
 // close closes the store if it is open.
 func (s *site) close() {
-	store, node := s.store, s.node
-	s.node = nil
+	store, node, server := s.store, s.node, s.broker
+	s.node, s.broker = nil, nil
+	if server != nil {
+		check(s.conn.Close())
+		check(server.Close(ctx))
+	}
 	if node != nil {
 		check(node.Close(ctx))
 	} else if store != nil {
@@ -182,7 +204,7 @@ func (s *site) start() {
 	s.append(oncelog.TopicPartition{Topic: bills}, time.Now(), value, oncelog.AppendOptions{}) // This creates the journal.
 	s.sample.use(&s.client)
 	sleep(time.Minute)
-	if s.isNode {
+	if s.role == asNode {
 		sleep(2 * time.Minute) // A node checks all its partitions once.
 	}
 }
@@ -223,10 +245,14 @@ func (s *site) repeat(n int, f func()) {
 
 // countWithMinutes counts what f does, and all background work of the following minutes.
 func (s *site) countWithMinutes(minutes time.Duration, f func()) {
+	var slept time.Duration
 	s.count(func() {
 		f()
+		began := time.Now()
 		sleep(minutes * time.Minute)
+		slept = time.Since(began)
 	})
+	s.cost[micros] -= slept.Microseconds()
 }
 
 func (s *site) addMetrics(c *counts) {
@@ -237,28 +263,17 @@ func (s *site) addMetrics(c *counts) {
 	}
 }
 
+// goroutinesCreated includes the goroutine that each call of a timer's function gets.
+var goroutinesCreated = []metrics.Sample{{Name: "/sched/goroutines-created:goroutines"}}
+
 func (s *site) addWork(c *counts) {
+	metrics.Read(goroutinesCreated)
+	c[wakeups] += counter.Waits + int64(goroutinesCreated[0].Value.Uint64())
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	c[allocs] += int64(m.Mallocs)
 	c[allocated] += int64(m.TotalAlloc) - s.disk.mapped.Load()
+	c[statements] += counter.Statements
+	c[micros] += time.Now().UnixMicro()
 	s.disk.addTo(c)
-}
-
-// quietListener gets no connections. Unlike a socket, it does not stop the clock of a bubble.
-type quietListener struct {
-	closed chan struct{}
-	once   sync.Once
-}
-
-func (l *quietListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
-
-func (l *quietListener) Accept() (net.Conn, error) {
-	<-l.closed
-	return nil, net.ErrClosed
-}
-
-func (l *quietListener) Close() error {
-	l.once.Do(func() { close(l.closed) })
-	return nil
 }

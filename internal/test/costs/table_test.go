@@ -18,6 +18,9 @@ const (
 	reads
 	allocs
 	allocated
+	statements
+	wakeups
+	micros
 	columnCount
 )
 
@@ -27,14 +30,17 @@ var columns = [columnCount]struct {
 	step          int64 // what a larger store may add once, as when an index no longer fits in memory
 	isVolume      bool  // it may grow with what an operation lists
 }{
-	calls:     {"calls", "calls of the file system", 2, 4, false},
-	flushes:   {"flushes", "those of the calls that sync", 0, 0, false},
-	read:      {"read", "bytes read from files", 4 << 10, 8 << 10, true},
-	written:   {"written", "bytes written to files", 512, 1 << 10, true},
-	fetches:   {"fetches", "calls of Store.Fetch", 0, 0, false},
-	reads:     {"reads", "reads of a partition, also those that find nothing", 1, 1, false},
-	allocs:    {"allocs", "allocations, including those of the file system in memory", 20, 20, true},
-	allocated: {"allocated", "their bytes", 16 << 10, 16 << 10, true},
+	calls:      {"calls", "calls of the file system", 2, 4, false},
+	flushes:    {"flushes", "those of the calls that sync", 0, 0, false},
+	read:       {"read", "bytes read from files", 4 << 10, 8 << 10, true},
+	written:    {"written", "bytes written to files", 512, 1 << 10, true},
+	fetches:    {"fetches", "calls of Store.Fetch", 0, 0, false},
+	reads:      {"reads", "reads of a partition, also those that find nothing", 1, 1, false},
+	allocs:     {"allocs", "allocations, including those of the file system in memory", 20, 20, true},
+	allocated:  {"allocated", "their bytes", 16 << 10, 16 << 10, true},
+	statements: {"statements", "statements that the product has executed, and turns of its loops", 200, 500, true},
+	wakeups:    {"wakeups", "its waits for a channel or a timer, and the goroutines that it has started", 10, 10, true},
+	micros:     {"micros", "microseconds of simulated time for which the caller has waited", 0, 0, false},
 }
 
 // counts are the cost of one operation on one store.
@@ -51,15 +57,19 @@ func (c counts) minus(before counts) counts {
 }
 
 const (
-	larger    = 10   // the factor between the two sizes of a shape
-	growthMax = 1.5  // of a count that should not grow. It leaves room for the further steps of a search.
-	changeMax = 1.25 // between a count and the file
+	larger    = 10  // the factor between the two sizes of a shape
+	growthMax = 1.5 // of a count that should not grow. It leaves room for the further steps of a search.
+	// statementsGrowthMax replaces growthMax for the statements, because a short loop adds only a few per cent to them.
+	statementsGrowthMax = 1.01
+	changeMax           = 1.25 // between a count and the file
+	doubled             = 2    // between the file and an earlier commit
 )
 
 // needs declares with which parts of a store the cost of an operation may grow, at most in proportion.
 type needs struct {
 	touches parts  // every count may grow with these
-	lists   parts  // only bytes and allocations may grow with these, as when one file names all partitions
+	lists   parts  // only bytes, allocations and the work of the processor may grow with these, as when one file names all partitions
+	walks   parts  // only statements may grow with these, as when a loop looks at all partitions
 	noise   counts // what the operation adds to the noise of each column
 	why     string // explains in the file what is not obvious
 }
@@ -78,10 +88,13 @@ type verdict [columnCount]string
 // checkGrowth complains about the counts that grow by more than is declared, for a shape that grows in some parts.
 func (n needs) checkGrowth(grows parts, usual, large counts) (v verdict) {
 	for i, column := range columns {
-		factor := growthMax
 		isListed := column.isVolume && n.lists&grows != 0
-		if isListed || n.touches&grows != 0 {
+		isWalked := i == statements && n.walks&grows != 0
+		factor := growthMax
+		if isListed || isWalked || n.touches&grows != 0 {
 			factor *= larger
+		} else if i == statements {
+			factor = statementsGrowthMax
 		}
 		if usual[i] != unknown && n.exceeds(i, large[i], factor, usual[i]+column.step) {
 			v[i] = fmt.Sprintf("%s grows from %d to %d, by more than %v times", column.name, usual[i], large[i], factor)
@@ -95,6 +108,8 @@ func (n needs) checkGrowth(grows parts, usual, large counts) (v verdict) {
 func (n needs) checkChange(before, now counts, factor float64) (v verdict) {
 	for i, column := range columns {
 		switch {
+		case before[i] == unknown && now[i] != unknown:
+			v[i] = fmt.Sprintf("%s is %d, and was not counted", column.name, now[i])
 		case n.exceeds(i, now[i], factor, before[i]):
 			v[i] = fmt.Sprintf("%s has risen from %d to %d", column.name, before[i], now[i])
 		case n.exceeds(i, before[i], factor, now[i]):
@@ -102,6 +117,36 @@ func (n needs) checkChange(before, now counts, factor float64) (v verdict) {
 		}
 	}
 	return v
+}
+
+// checkDoubling complains about the counts that have more than doubled, except in the columns that are explained.
+func (n needs) checkDoubling(then, now counts, explained []string) (v verdict) {
+	for i, column := range columns {
+		if n.exceeds(i, now[i], doubled, then[i]) && !slices.Contains(explained, column.name) {
+			v[i] = fmt.Sprintf("%s has risen from %d to %d", column.name, then[i], now[i])
+		}
+	}
+	return v
+}
+
+// explanations has, for each operation, the columns that may have doubled.
+type explanations map[string][]string
+
+// parseExplanations reads a text in the format of explained.txt. The script has removed the lines of other commits.
+func parseExplanations(text string, sections []section) (explanations, error) {
+	e := explanations{}
+	for line := range strings.Lines(text) {
+		line = strings.TrimSpace(line)
+		if line == "" || line[0] == '#' {
+			continue
+		}
+		fields := strings.Split(line, " | ")
+		if len(fields) != 4 || !slices.ContainsFunc(sections, func(s section) bool { return s.name == fields[1] }) {
+			return nil, fmt.Errorf("the line %q must have a commit, an operation of the suite, columns and a reason", line)
+		}
+		e[fields[1]] = append(e[fields[1]], strings.Fields(fields[2])...)
+	}
+	return e, nil
 }
 
 // confirm returns the complaints about the columns of which another verdict complains too.
@@ -140,7 +185,7 @@ type table map[row]counts
 
 const (
 	shapeWidth = 18 // of the first column, with its indentation
-	cellFormat = " %9s"
+	cellFormat = " %10s"
 )
 
 // format returns the text of the file, with the rows of some sections.
