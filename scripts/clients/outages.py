@@ -8,7 +8,14 @@ import sys
 import threading
 import time
 
-from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, ShareConsumer
+from confluent_kafka import (
+    Consumer,
+    KafkaError,
+    KafkaException,
+    Message,
+    Producer,
+    ShareConsumer,
+)
 
 
 def report(name: str, error: KafkaError | KafkaException | None, message: Message | None = None) -> None:
