@@ -38,10 +38,11 @@ package log
 //   - A reader finds invalid bytes. The read returns the batches before them, and then a *CorruptionError.
 //   - A segment is missing. Readers get a *CorruptionError, and appends continue.
 //   - The first segment of a Kafka partition is missing, and it may be in tiered storage. Readers get a *RemoteError.
-//   - The log ends below its recovery point after a clean stop, or another file, such as a producer snapshot or the
-//     recorded high watermark, proves that it was longer. The partition is damaged, because offsets would be reused.
-//   - The log ends below its recovery point after a crash, without further evidence. EventPointBeyondEnd is reported,
-//     because Kafka truncates without recording it immediately.
+//   - The log ends below its recovery point, and a clean stop, oncelog's checksum of that point or another file proves
+//     that it was longer. The partition is damaged, because offsets would be reused. So it is if a gap reaches across
+//     a point that oncelog has recorded; see point.go in package logscan.
+//   - The log ends below a recovery point without such proof. EventPointBeyondEnd is reported, because Kafka truncates
+//     without recording it immediately.
 //   - A file cannot be read. The partition is unavailable until Reopen. A shortage of descriptors, memory or space
 //     fails Open.
 //   - The log has messages in format 0 or 1. The partition returns batch.ErrLegacyMagic.
@@ -152,7 +153,8 @@ package log
 //   - A file changes between the check and the moment at which the kernel sends a mapped or sendfile response.
 //     oncelog.pread=true closes this window.
 //   - In a compacted log, a base offset changes to another value within the gap around its batch, and no index entry
-//     names that batch.
+//     names that batch. After a crash, the last batch above the recovery point has no upper limit, unless the journal
+//     has it.
 //   - A time index loses the entry for a greatest timestamp in the middle of its segment. oncelog verify finds this.
 //
 // # Hanging disks

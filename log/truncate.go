@@ -17,11 +17,12 @@ import (
 
 // truncation is the state of one call of Truncate or Rewind.
 type truncation struct {
-	offset   int64
+	offset   int64 // beginTruncation lowers it to the start of a gap that ends there
 	isRewind bool
 
 	// Set by beginTruncation.
 	base, pos int64 // the segment and the byte at which the log is cut
+	keptEnd   int64 // the offset after the batches before that byte
 	isPlain   bool  // no removed batch has a producer, so the producer state stays
 
 	removed []*segment.Segment // the segments after base, the last one first
@@ -29,7 +30,8 @@ type truncation struct {
 
 // Truncate removes the records from offset on, and returns when that is durable. The indexes, the leader
 // epochs, the producer state and the transactions return to their state at that offset. At or beyond the log
-// end, Truncate removes only the leader epochs that have no batch.
+// end, Truncate removes only the leader epochs that have no batch. If compaction has left a gap before offset, the log
+// ends where that gap begins, as it would after a restart.
 //
 // Appends wait meanwhile. An append that is removed before it was durable returns ErrTruncated.
 //
@@ -219,11 +221,13 @@ func (l *Log) beginTruncation(ctx context.Context, t *truncation) (hasBegun bool
 	if err := l.locateCut(t); err != nil {
 		return false, err
 	}
+	// Recovery takes a log that ends before its recovery point for damaged, so the log must not end in a gap.
+	t.offset = max(t.keptEnd, start)
 	// A full disk has changed nothing yet.
-	if err := l.lowerPoints(ctx, offset); err != nil {
+	if err := l.lowerPoints(ctx, t.offset); err != nil {
 		return false, err
 	}
-	l.front.Truncate(offset)
+	l.front.Truncate(t.offset)
 	return true, nil
 }
 
@@ -235,7 +239,7 @@ func (l *Log) locateCut(t *truncation) (err error) {
 		return l.checkGap(v, 0, t.offset)
 	}
 	t.base = v.segments[i].Base
-	if t.pos, err = batchStart(v.segments[i], t.offset); err != nil {
+	if t.pos, t.keptEnd, err = batchStart(v.segments[i], t.offset); err != nil {
 		return err
 	}
 	err = l.checkPlain(v.segments[i:], t.pos)
@@ -362,29 +366,34 @@ func (l *Log) writeCutEpochs() error {
 	return l.withSpare(func() error { return l.epochs.Write(l.o.FS, l.o.Dir) })
 }
 
-// batchStart returns the byte position of the batch that begins at offset.
-func batchStart(s *segment.Segment, offset int64) (int64, error) {
+// batchStart returns the byte position of the batch that begins at offset, and the offset at which the segment ends
+// without that batch.
+func batchStart(s *segment.Segment, offset int64) (pos, end int64, err error) {
 	h, err := s.Acquire()
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	defer h.Release()
+	end = s.Base
 	if offset == s.Base {
-		return 0, nil
+		return 0, end, nil
 	}
 	scan := segment.NewScanner(h.File, s.Seek(h, offset-1), s.Size(), false)
 	defer scan.Close()
 	for scan.Next() {
-		if b := scan.Batch(); b.BaseOffset() == offset {
-			return scan.Pos(), nil
-		} else if b.LastOffset() >= offset {
-			return 0, fmt.Errorf("%w: %d, in the batch from %d to %d", ErrNotBatchBoundary, offset, b.BaseOffset(), b.LastOffset())
+		b := scan.Batch()
+		if b.BaseOffset() == offset {
+			return scan.Pos(), end, nil
 		}
+		if b.LastOffset() >= offset {
+			return 0, 0, fmt.Errorf("%w: %d, in the batch from %d to %d", ErrNotBatchBoundary, offset, b.BaseOffset(), b.LastOffset())
+		}
+		end = b.NextOffset()
 	}
 	if scan.Err() != nil {
-		return 0, damaged(s, scan.Err())
+		return 0, 0, damaged(s, scan.Err())
 	}
-	return 0, fmt.Errorf("%w: %d", ErrNotBatchBoundary, offset)
+	return 0, 0, fmt.Errorf("%w: %d", ErrNotBatchBoundary, offset)
 }
 
 // The remaining steps of a truncation cut the segments and what is derived from them.

@@ -35,9 +35,9 @@ func (w *Walk) addMissing(kind string, until int64, cause error) {
 // checkPoint finds a log that ends below its recovery point: the missing records were on the
 // device once, and their offsets would be assigned again.
 //
-// If the log was closed cleanly, the recovery point alone proves the loss, because it is the
-// log end. After a crash the recovery point can be wrong (Kafka does not record a truncation at
-// once). Then it is damage only if another file of the log knows of the missing offsets.
+// The recovery point alone proves the loss if the log was closed cleanly, or if a checksum shows that oncelog has
+// recorded it. Any other point can be wrong, because Kafka does not record a truncation at once. Then it is damage only
+// if another file of the log knows of the missing offsets.
 func (w *Walk) checkPoint() (err error) {
 	start, end, point := w.end.Start, max(w.end.Start, w.end.Offset), w.Source.Points.RecoveryPoint
 	if point <= end {
@@ -47,7 +47,7 @@ func (w *Walk) checkPoint() (err error) {
 	if w.Source.Member {
 		witness = "its recovery point has a checksum"
 	} else if !w.Source.Clean && w.Source.Reached >= point {
-		witness = "an earlier startup has recorded that"
+		witness = "oncelog has recorded that"
 	} else if !w.Source.Clean {
 		if witness, err = w.evidenceBeyond(end, point); witness == "" {
 			w.end.PointBeyond = true
@@ -108,8 +108,8 @@ func (s *Source) Orphans(listing *segment.Listing, start, end int64) (all []segm
 // and the recovery point, or "" if none does.
 //
 // Every program that truncates a log removes its snapshots, so they are evidence in every log.
-// Indexes, epochs and the high watermark are evidence only if oncelog alone wrote the log, because it
-// lowers the recovery point first. Kafka leaves old entries in the unused space of an index.
+// Indexes, epochs and the high watermark are evidence only if oncelog was the last to write the log, because
+// it lowers the recovery point first. Kafka leaves old entries in the unused space of an index.
 func (w *Walk) evidenceBeyond(end, point int64) (string, error) {
 	s := w.Source
 	for _, at := range w.Listing.Snapshots {
@@ -117,7 +117,7 @@ func (w *Walk) evidenceBeyond(end, point int64) (string, error) {
 			return filepath.Base(w.Listing.SnapshotPath(at)) + " knows of them", nil
 		}
 	}
-	if !s.Gaps.None() {
+	if !s.isPointOwn() {
 		return "", nil
 	}
 	if s.Points.HighWatermark > end { // a stop leaves no clean mark while another partition is refused

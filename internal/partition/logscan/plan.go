@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/basics/invariant"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -253,6 +254,7 @@ func (p *planner) Batch(b batch.Batch, pos int64) (int64, error) {
 	if n := len(p.Begun); !p.walk.Source.Clean && (n == 0 || p.Begun[n-1].Epoch != b.LeaderEpoch()) {
 		p.Begun = append(p.Begun, checkpoint.EpochEntry{Epoch: b.LeaderEpoch(), Start: b.BaseOffset()})
 	}
+	p.assertNotCrossing(b)
 	w, next := p.current(), b.NextOffset()
 	if next <= p.walk.Source.Durable() {
 		w.Durable = pos + int64(len(b))
@@ -263,6 +265,21 @@ func (p *planner) Batch(b batch.Batch, pos int64) (int64, error) {
 		}
 	}
 	return next, w.Indexer.Add(next-1, segment.TimeForIndex(b.RecordCount(), b.MaxTimestamp()), pos, len(b))
+}
+
+// assertNotCrossing runs before recovery accepts a batch. It leaves out the logs that a cleaner may have changed.
+func (p *planner) assertNotCrossing(b batch.Batch) {
+	if !invariant.Enabled {
+		return
+	}
+	s, from := p.walk.Source, p.walk.at.Offset
+	point := s.Points.RecoveryPoint
+	isProven := (s.Clean || s.isPointOwn()) && point > s.Points.LogStart
+	isLast := p.walk.i == len(p.Listing.Segments)-1
+	isUncleaned := (isLast || s.Gaps.None()) && max(s.Gaps.Rewritten, s.Gaps.CompactedTo) <= point
+	if isProven && isUncleaned && from < min(point, b.BaseOffset()) && b.NextOffset() > point {
+		invariant.Check(false, "%s: recovery accepts offset %d after %d, across the recovery point %d", s.Dir, b.BaseOffset(), from, point)
+	}
 }
 
 // Damage implements Visitor.

@@ -157,7 +157,11 @@ func (w *Walk) batches() error {
 	scan.InPlace(w.file, w.Windows)
 	tail, err := scanAll(scan, w.file, w.files.Size, func(b batch.Batch, pos int64) (more bool, err error) {
 		after := pos + int64(len(b))
-		if err = sequence.Accept(b, pos); err == nil && b.NextOffset() > limit {
+		err = sequence.Accept(b, pos)
+		if err == nil {
+			err = w.checkCrossing(b)
+		}
+		if err == nil && b.NextOffset() > limit {
 			err = ErrNotJournaled
 		}
 		switch {
@@ -182,6 +186,14 @@ func (w *Walk) batches() error {
 		return err
 	}
 	return w.atInvalid(tail, nil)
+}
+
+// checkCrossing is Source.CheckCrossing for the next batch.
+func (w *Walk) checkCrossing(b batch.Batch) error {
+	if w.unsure {
+		return nil
+	}
+	return w.Source.CheckCrossing(w.at.Offset, b, w.Listing.Segments[w.i+1:])
 }
 
 // sequence returns the check of the batches that follow. Their offsets are limited by what is

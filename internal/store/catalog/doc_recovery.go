@@ -54,8 +54,8 @@ package catalog
 //
 // This applies to every partition that is not recovered, even if it is only missing or unreadable. Startup, Reopen,
 // verify and repair all judge it by that entry, and a backup gets both files. Slots of oncelog.tail from before a
-// reboot are not kept. That is a known fault: if only such a slot shows that the last batch of a compacted log has a
-// wrong base offset, the next startup accepts the partition. The history 1861726234274373687 of txnsim fails on this.
+// reboot are not kept. The recovery point shows a wrong base offset before them just as well. A wrong leader epoch that
+// only such a slot has contradicted is left to the readers from the second startup on.
 //
 // The reverse does not hold: a partition that was accepted can be refused later, because a startup after a crash reads
 // more of its log.
@@ -174,7 +174,7 @@ package catalog
 // No partition stays unavailable because file descriptors or space were short. A new topic or partition whose log
 // cannot be created is taken back, if necessary as a change in doubt, so the call can simply be repeated. If a shortage
 // interrupts a truncation, a roll, a change of durability or Reopen, the store tries to reopen the partition every
-// second, or in Store.Work with Options.Manual.
+// second, or in Store.Work with Options.Manual. It does the same once a path that led elsewhere is back; see pathWatch.
 //
 // A sync that fails for lack of space, as on a thin volume, is an I/O error and needs Reopen or a restart. The guard
 // marks every failed sync with a type, so that vfs.IsShortage never accepts one. Only the sync of a temporary file,

@@ -320,6 +320,15 @@ func (b *Checkpoints) HasPoints() bool {
 	return len(b.content[fileRecoveryPoint]) > len(checkpoint.AppendOffsets(nil, nil))
 }
 
+// hasOwnPoints reports whether oncelog has written the file of recovery points, because Kafka omits its checksum.
+func (b *Checkpoints) hasOwnPoints() bool {
+	b.Mu.Lock()
+	defer b.Mu.Unlock()
+	content := b.content[fileRecoveryPoint]
+	const lastLineMax = 128 // A startup asks for each partition, so it must not search the whole file.
+	return checkpoint.HasChecksum(content[max(len(content)-lastLineMax, 0):])
+}
+
 // renderCheckedLocked returns the new contents of the files that have a checksum. Those of Kafka stay as they are until a
 // point moves, and so do the log starts of its tiered topics until records are deleted.
 func (b *Checkpoints) renderCheckedLocked() (pointsFile, startsFile []byte) {

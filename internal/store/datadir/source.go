@@ -53,8 +53,10 @@ func (d *Dir) sourceAt(m StoredPartition, dir string) logscan.Source {
 	} else {
 		s.Reached = stop.End
 	}
+	isPointOwn := d.Checkpoints.hasOwnPoints() && !stop.Kafka
 	// No other program truncates a tiered log or the table of its segments, and a short one would hide uploads.
-	if s.Gaps.OwnTier && s.Gaps.None() || m.Partition.Topic == storage.TierState {
+	isTiered := (s.Gaps.OwnTier && s.Gaps.None()) || m.Partition.Topic == storage.TierState
+	if isPointOwn || isTiered {
 		s.Reached = max(s.Reached, s.Points.RecoveryPoint)
 	}
 	r := d.Recovery

@@ -16,8 +16,9 @@ import (
 //     tail.
 //   - The journal, with the manifest's record that it is in use, proves that the log has reached the
 //     journal's end, and that nothing after that was acknowledged.
-//   - The checksum of a cluster node's recovery points, or a slot of oncelog.tail from before a reboot,
-//     proves that the log has reached its recovery point.
+//   - The checksum of the recovery points, or a slot of oncelog.tail from before a reboot, proves that the
+//     log has reached its recovery point, unless Kafka may have been the last writer. Source looks for the
+//     checksum itself, because startup keeps it.
 //   - The manifest and Kafka's checkpoint files show whether Kafka or a cleaner may have left gaps, and
 //     whether the recovery points were lost. Without them, the log must still reach the offsets of its
 //     entry in RefusedFile, and the journal's end.

@@ -26,3 +26,11 @@ func TestHistories_Unclaimed(t *testing.T) {
 		t.Fatal(v.What)
 	}
 }
+
+// TestHistories_WrongLastOffset plays a history in which a power loss is followed by a wrong base offset in the last
+// synced batch of a compacted partition. Every start must refuse that partition.
+func TestHistories_WrongLastOffset(t *testing.T) {
+	if v := runner.Replay(1861726234274373687); v != nil {
+		t.Fatal(v.What)
+	}
+}

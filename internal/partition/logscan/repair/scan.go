@@ -226,6 +226,9 @@ func (s *scan) batch(b batch.Batch, pos int64) error {
 		if err != nil {
 			return err
 		}
+		if after, err = s.limitByPoint(b, after); err != nil {
+			return err
+		}
 		switch {
 		case base > due && base+size <= s.limit() && after >= base+size,
 			base > due && base+size <= s.limit() && after < 0 && s.compacted:
@@ -248,6 +251,20 @@ func (s *scan) batch(b batch.Batch, pos int64) error {
 		}
 	}
 	return s.placeBatch(b, pos, due)
+}
+
+// limitByPoint returns the offset after a batch, which is at most the recovery point if the batch must not cross that.
+// after is the result of offsetAt.
+func (s *scan) limitByPoint(b batch.Batch, after int64) (int64, error) {
+	err := s.o.CheckCrossing(s.next, b, s.segments[s.i+1:])
+	if !segment.Misplaced(err) {
+		return after, err
+	}
+	point := s.o.Points.RecoveryPoint
+	if after < 0 {
+		return point, nil
+	}
+	return min(after, point), nil
 }
 
 // placeBatch keeps a batch at an offset and corrects its leader epoch.

@@ -141,7 +141,7 @@ func (v *verifier) conclude(e *logscan.End) {
 		v.epochs.finish(v, end)
 		v.concludeSnapshots(end)
 	}
-	v.resolveGap(false)
+	v.resolveGap(end == v.src.Points.RecoveryPoint) // The point then confirms the offset of the last batch.
 	for _, f := range v.excused {
 		if !v.compacted {
 			v.addFinding(f)
