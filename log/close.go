@@ -169,7 +169,7 @@ func (l *Log) closeCleanly() error {
 	if err := l.active.EndTimes(); err != nil {
 		return err
 	}
-	if err := l.active.Trim(); err != nil {
+	if err := l.trimActive(); err != nil {
 		return l.unwritten("trim", err)
 	}
 	wroteAll, err := l.writeClosingFiles(end)

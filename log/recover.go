@@ -140,6 +140,7 @@ func (p *loader) recover(ctx context.Context) (Recovery, error) {
 		func() error { return p.renew(ctx) },
 		func() error { return p.rewrite(ctx, r) },
 		p.reopenWalked,
+		p.restoreTimes,
 		func() error { _, err := l.repairIndexes(); return err },
 		p.dropSnapshots,
 		p.dropIdleTimes,
@@ -239,7 +240,7 @@ func (p *loader) reopenWalked() error {
 		}
 	}
 	l.setSegmentsLocked(segments)
-	l.rollAfter = l.o.Now().UnixMilli()
+	l.rollAfter = p.activeSince()
 	if l.active == nil {
 		s, err := l.createSegment(l.front.LogEnd(), false, 0)
 		if err != nil {

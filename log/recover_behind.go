@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"time"
 
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/basics/wait"
@@ -100,7 +101,9 @@ func (p *loader) deferSyncs() error {
 		l.unsyncedNames.Add(1)
 		return nil
 	}
-	l.postponed.unsettle(deferredSyncs{length: true, timeIndex: p.needsTimeSync()})
+	w := &p.plan.Walked[0]
+	l.postponed.unsettle(deferredSyncs{length: true, timeIndex: p.needsTimeSync(),
+		size: w.End.Pos, modified: p.plan.Listing.Modified(w.Files.Base)})
 	return nil
 }
 
@@ -126,6 +129,10 @@ func (p *loader) epochsWrong() bool {
 type deferredSyncs struct {
 	length    bool // of the active segment
 	timeIndex bool // of the active segment
+
+	// The active segment as recovery found it. Its size is 0 in a new log.
+	size     int64
+	modified time.Time
 }
 
 // runDeferredSyncs makes the syncs that recovery has left, if any. The caller must hold maintainMu.
@@ -172,7 +179,13 @@ func (l *Log) rewriteLength() (*segment.Segment, error) {
 		if err = segment.RewriteLength(f, size); err != nil {
 			return errors.Join(err, f.Truncate(size))
 		}
-		return nil
+		// An append needs room first, which it cannot get meanwhile. So no write is under way.
+		found := &l.postponed.deferredSyncs
+		isAsFound := active.Room() == 0 && active.Size() == found.size && l.front.LogEnd() == l.opening.end
+		if !isAsFound || found.size == 0 {
+			return nil
+		}
+		return l.restoreModified(active, found.modified)
 	})
 	return active, errors.Join(err, f.Close())
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"os"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/clock"
@@ -217,12 +216,7 @@ func (l *Log) renewStrayTimes(cutoff clock.Cutoff) {
 
 // touch sets the modification time of a segment to the present.
 func (l *Log) touch(s *segment.Segment) error {
-	f, err := l.o.FS.OpenFile(s.Path(segment.KindLog), os.O_RDWR, 0)
-	if err != nil {
-		return err
-	}
-	now := time.UnixMilli(l.o.Clock.Now()).Add(-l.o.Clock.Correction())
-	return errors.Join(vfs.SetModified(f, now), f.Close())
+	return l.setModified(s, time.UnixMilli(l.o.Clock.Now()).Add(-l.o.Clock.Correction()))
 }
 
 // segmentsBelow returns the number of durable segments that are completely below an offset. It

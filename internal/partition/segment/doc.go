@@ -40,7 +40,7 @@
 // A .log file contains batches in offset order, starting at byte 0. While the store is open or after a crash, it may
 // end in zeros or in a torn batch. It holds at most 2³¹ − 1 bytes, and offsets up to 2³¹ − 1 above its base. A new
 // segment also begins when an append would exceed SegmentBytes, when an index is full, or when the append is SegmentAge
-// later than the segment's first batch. That age uses record timestamps if they exist.
+// later than the segment's first batch. That age uses record timestamps if they exist; see log/age.go.
 //
 // Package index draws the files .index, .timeindex and .txnindex. They get their entries at these points:
 //

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -42,7 +43,7 @@ type Listing struct {
 	paths      map[Name]string
 	// directories has the names of index files that are directories.
 	directories map[Name]bool
-	identities  map[int64]vfs.Identity // of the .log files, by base offset
+	infos       map[int64]fs.FileInfo // of the .log files, by base offset
 }
 
 // Pending reports whether Apply has anything to do.
@@ -51,6 +52,17 @@ func (l *Listing) Pending() bool { return len(l.unfinished)+len(l.removed)+len(l
 // SnapshotPath returns the current path of the live snapshot at an offset.
 func (l *Listing) SnapshotPath(offset int64) string {
 	return l.paths[Name{Offset: offset, Kind: KindSnapshot}]
+}
+
+// Modified returns the modification time that one of the Segments had when it was listed.
+func (l *Listing) Modified(base int64) time.Time { return l.infos[base].ModTime() }
+
+// identity returns the identity that the .log file of a segment had then, or the zero value if there was none.
+func (l *Listing) identity(base int64) vfs.Identity {
+	if info := l.infos[base]; info != nil {
+		return vfs.IdentityOf(info)
+	}
+	return vfs.Identity{}
 }
 
 // List lists a partition directory.
@@ -70,7 +82,7 @@ func List(fsys vfs.FS, dir string) (*Listing, error) {
 
 // ListEntries does the same as List for a directory that was read already.
 func ListEntries(fsys vfs.FS, dir string, entries []fs.DirEntry) (*Listing, error) {
-	l := &Listing{dir: dir, paths: map[Name]string{}, directories: map[Name]bool{}, identities: map[int64]vfs.Identity{}}
+	l := &Listing{dir: dir, paths: map[Name]string{}, directories: map[Name]bool{}, infos: map[int64]fs.FileInfo{}}
 	swaps := map[Name]string{}
 	cleanedMin := int64(math.MaxInt64)
 	for _, e := range entries {
@@ -191,7 +203,7 @@ func (l *Listing) collect(fsys vfs.FS) error {
 			if err != nil {
 				return err
 			}
-			l.identities[name.Offset] = vfs.IdentityOf(info)
+			l.infos[name.Offset] = info
 			files := SegmentFiles{Base: name.Offset, Size: info.Size()}
 			for k := KindLog; k < KindSnapshot; k++ {
 				files.Paths[k] = l.paths[Name{Offset: name.Offset, Kind: k}]

@@ -26,7 +26,7 @@ func (l *Listing) Unreplaced(fsys vfs.FS, f SegmentFiles) error {
 		return err
 	}
 	var unknown vfs.Identity
-	if was, is := l.identities[f.Base], vfs.IdentityOf(info); was != is && was != unknown {
+	if was, is := l.identity(f.Base), vfs.IdentityOf(info); was != is && was != unknown {
 		return &fs.PathError{Op: "read", Path: f.Paths[KindLog], Err: ErrReplaced}
 	}
 	return nil
