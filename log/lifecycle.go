@@ -93,7 +93,10 @@ func (l *Log) fail(op string, cause error) error {
 	if !l.o.isInStore() {
 		advice = "close the log and open it again"
 	}
-	if errors.Is(cause, wal.ErrFailed) || errors.Is(cause, vfs.ErrPathTaken) { // Other logs have failed too.
+	if errors.Is(cause, vfs.ErrPathTaken) {
+		advice = "put the store's directory back at its path"
+	}
+	if errors.Is(cause, wal.ErrFailed) { // Other logs have failed too.
 		advice = "close the store and open it again"
 	}
 	err := fmt.Errorf("%w; %s: %s %s: %w", ErrLatched, advice, op, l.o.name(), cause)

@@ -54,6 +54,13 @@ func (r route) isDiverted(fsys FS) bool {
 	return false
 }
 
+// IsPathLost reports whether an error comes from a path that did not lead to the locked directory.
+func IsPathLost(err error) bool { return errors.Is(err, ErrPathTaken) || errors.Is(err, errMoved) }
+
+// HasPath reports whether the path certainly leads to the locked directory. It requires the lock file too, because
+// another writer could have used the directory without it.
+func (a *Anchor) HasPath() bool { return a.tenure.Load().Check() == nil }
+
 // CanCheckPath reports whether CheckPath can ever fail.
 func (a *Anchor) CanCheckPath() bool { return a.route != nil }
 

@@ -97,7 +97,7 @@ func (k *keeper) run() (closeErr error) {
 		case errors.Is(err, replica.ErrUnknownEntry), errors.Is(err, oncelog.ErrNewerFormat), errors.Is(err, oncelog.ErrInvalidOptions):
 			k.stop(err)
 		default:
-			if taken := k.dir.CheckPath(); taken != nil { // The Raft log is hidden too, and must acknowledge nothing more.
+			if taken := k.awaitPath(); taken != nil {
 				k.stop(fmt.Errorf("%w; put the node's directory at that path, and start it again", taken))
 				return closeErr
 			}
@@ -107,6 +107,28 @@ func (k *keeper) run() (closeErr error) {
 		}
 	}
 	return closeErr
+}
+
+// pathWait is how long a node waits for its directory to come back, as it does when a deployment moves it.
+const pathWait = time.Second
+
+// awaitPath returns an error if another directory has taken the node's path, and still has it after pathWait. The Raft
+// log is hidden too and must acknowledge nothing more, so Raft rests meanwhile.
+func (k *keeper) awaitPath() error {
+	if k.dir.CheckPath() == nil {
+		return nil
+	}
+	k.inbox.post(func(l *loop) {
+		l.rest()
+		l.resumeAt = l.now.Add(2 * pathWait)
+		l.lacks = "its directory, whose path leads elsewhere"
+	})
+	k.tasks.sleep(k.keeping, pathWait)
+	if err := k.dir.CheckPath(); err != nil {
+		return err
+	}
+	k.inbox.post(func(l *loop) { l.resumeAt = l.now })
+	return nil
 }
 
 // pause waits after a failure, the longer the more follow each other.

@@ -211,8 +211,9 @@ func (c *Catalog) changeable() error {
 		return log.ErrClosed
 	case c.o.ReadOnly:
 		return log.ErrReadOnly
-	case c.path.err() != nil:
-		return fmt.Errorf("%w; close the store and open it again: %w", log.ErrLatched, c.path.err())
+	}
+	if err := c.path.recheck(); err != nil {
+		return fmt.Errorf("%w; put the store's directory back at its path: %w", log.ErrLatched, err)
 	}
 	return c.resolveDoubt()
 }

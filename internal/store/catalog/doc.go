@@ -25,7 +25,7 @@
 //	backup          backup.go         one call of Snapshot
 //	shutdown        close.go          the first call of Close
 //	maintenance     maintain.go       timed checkpoints and the expiry of producers
-//	pathWatch       path_watch.go     fails the store if a mount hides its directory
+//	pathWatch       path_watch.go     fails the store while a mount hides its directory
 //	backing         backing.go        the journal and the mapped file
 //	journalSpace    journal.go        frees the journal, and writes the rescue file
 //	Member          member.go         the role of a cluster node, and its commits

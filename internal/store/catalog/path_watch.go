@@ -18,29 +18,42 @@ const pathInterval = time.Second
 // A check in each append would cost a system call. A check only after appends would acknowledge the first records
 // after a quiet time, so an idle store pays one Stat in each interval too. The task has a goroutine of its own,
 // because that call can hang.
+//
+// The failure ends when the path is back, as after a deployment that has moved the directory. The store has written
+// nothing elsewhere and still holds its lock, so ReopenStarved opens its partitions again.
 type pathWatch struct {
-	taken atomic.Pointer[error] // nil until the path is taken; it then stays, even if the path comes back
+	anchor *vfs.Anchor           // set by declare; nil in a read-only store
+	taken  atomic.Pointer[error] // nil unless the path is taken
 }
 
 // declare adds the task to a catalog that has locked its directory, unless the anchor has nothing to check.
 func (w *pathWatch) declare(c *Catalog, anchor *vfs.Anchor) {
+	w.anchor = anchor
 	if !anchor.CanCheckPath() {
 		return
 	}
-	run := func(context.Context) { w.run(c, anchor) }
+	run := func(context.Context) { w.run(c) }
 	task := &work.Task{Name: "path", Interval: pathInterval, OnlyIfDue: true, Run: work.Infallible(run)}
 	c.tasks.upkeep = append(c.tasks.upkeep, c.Own(task)...)
 }
 
-func (w *pathWatch) run(c *Catalog, anchor *vfs.Anchor) {
-	if w.err() == nil {
-		if err := anchor.CheckPath(); err != nil {
-			w.taken.Store(&err)
-		}
+func (w *pathWatch) run(c *Catalog) {
+	err := w.recheck()
+	if err == nil {
+		err = w.anchor.CheckPath()
 	}
-	if err := w.err(); err != nil { // It is repeated, because a change that was under way may add partitions.
+	if err != nil { // It is repeated, because a change that was under way may add partitions.
+		w.taken.Store(&err)
 		c.failAll(err)
 	}
+}
+
+// recheck is err, after it has ended the failure if the path is back.
+func (w *pathWatch) recheck() error {
+	if taken := w.taken.Load(); taken != nil && w.anchor.HasPath() {
+		w.taken.CompareAndSwap(taken, nil)
+	}
+	return w.err()
 }
 
 // err returns the error with which the store has failed, or nil.

@@ -29,15 +29,20 @@ func (c *Catalog) Reopen(ctx context.Context, tp topic.Partition) error {
 }
 
 // ReopenStarved calls reopen for each partition that a shortage of descriptors or space has taken out of service,
-// and reports its errors as events. It does nothing while the disk is known to be full. A cluster node has no such
-// partitions, because it opens its whole store again.
+// and reports its errors as events. It does the same for those that have lost the store's path, once that is back. It
+// does nothing while the disk is known to be full. A cluster node has no such partitions, because it opens its whole
+// store again.
 func (c *Catalog) ReopenStarved(reopen func(topic.Partition) error) {
 	if c.o.ReadOnly || c.member != nil || c.workers.Room().IsShort() {
 		return
 	}
-	for _, tp := range c.starved() {
+	list := c.starved()
+	if len(list) == 0 || !c.path.anchor.HasPath() {
+		return
+	}
+	for _, tp := range list {
 		err := reopen(tp)
-		lasts := vfs.IsShortage(err) || errors.Is(err, wal.ErrFailed) // The partition keeps its own error.
+		lasts := isPassing(err) || errors.Is(err, wal.ErrFailed) // The partition keeps its own error.
 		if err != nil && !lasts && !errors.Is(err, ErrUnknownPartition) {
 			c.failed(tp, "reopen", err)
 		}
@@ -144,13 +149,16 @@ func (r *registry) starved() (list []topic.Partition) {
 	return list
 }
 
-// isStarved reports whether a shortage is the reason why the partition is refused or has failed. A sync that has found no
-// space does not count. It may have lost data like any failed sync, and nothing shows when such a disk works again. A
-// Reopen that fails would also end the reads, which a failed log still serves.
+// isStarved reports whether a shortage or a lost path is the reason why the partition is refused or has failed. A sync
+// that has found no space does not count. It may have lost data like any failed sync, and nothing shows when such a disk
+// works again. A Reopen that fails would also end the reads, which a failed log still serves.
 func (p *partition) isStarved() bool {
 	if p.log == nil {
-		return vfs.IsShortage(p.err)
+		return isPassing(p.err)
 	}
 	err := p.log.Failed()
-	return vfs.IsShortage(err) && !errors.Is(err, wal.ErrFailed)
+	return isPassing(err) && !errors.Is(err, wal.ErrFailed)
 }
+
+// isPassing reports whether an error is a shortage or a lost path, which both end without a repair.
+func isPassing(err error) bool { return vfs.IsShortage(err) || vfs.IsPathLost(err) }

@@ -61,19 +61,99 @@ func TestHiddenStore_RefusesAppends(t *testing.T) {
 				wantIs(t, err, oncelog.ErrLatched)
 				wantIs(t, s.Metrics().JournalErr, vfs.ErrPathTaken)
 
-				uncover() // The failure stays until the store is opened again.
 				wantIs(t, s.Reopen(ctx, partition(0)), oncelog.ErrLatched)
 				wantIs(t, s.CreateTopic(ctx, "u", oncelog.TopicConfig{}), oncelog.ErrLatched)
-				_ = s.Close(ctx) // It reports the failed partition.
-				s, err = oncelog.Open(dir, c.o)
-				check(err)
-				at, err := s.Append(ctx, partition(0), recordsOf(batch.Plain, "plums"), oncelog.AppendOptions{})
-				if err := errors.Join(err, s.Close(ctx)); err != nil || at.BaseOffset != 1 {
-					t.Errorf("the next record gets the offset %d and the error %v, want 1 and none", at.BaseOffset, err)
+				time.Sleep(2 * time.Minute) // Checkpoints are due meanwhile.
+				if entries := must(os.ReadDir(filepath.Join(root, c.covered))); len(entries) > 0 {
+					t.Errorf("the store has written %s into the other directory", entries[0].Name())
 				}
+
+				uncover()
+				time.Sleep(1500 * time.Millisecond)
+				if c.o.Manual {
+					s.Work(ctx)
+				}
+				mustAppend(t, s, partition(0), "plums")
+				check(errors.Join(s.Metrics().JournalErr, s.CreateTopic(ctx, "u", oncelog.TopicConfig{}), s.Close(ctx)))
+				wantInDirectory(t, dir, "apples", "plums")
 			})
 		})
 	}
+}
+
+// wantInDirectory opens a store, and checks the values of the topic "t".
+func wantInDirectory(t *testing.T, dir string, want ...string) {
+	t.Helper()
+	s := must(oncelog.Open(dir, oncelog.Options{}))
+	wantValues(t, s, want...)
+	check(s.Close(t.Context()))
+}
+
+// A producer and its transactions go on after a symbolic link has led elsewhere.
+func TestHiddenStore_ServesAfterLinkIsBack(t *testing.T) {
+	for _, durability := range []oncelog.Durability{oncelog.DurabilityFsync, oncelog.DurabilityOS} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, root := t.Context(), t.TempDir()
+			link := filepath.Join(root, "current")
+			point := func(release string) {
+				check(os.MkdirAll(filepath.Join(root, release), 0o755))
+				check(errors.Join(os.Symlink(release, link+".new"), os.Rename(link+".new", link)))
+			}
+			point("one")
+			dir := filepath.Join(link, "data")
+			s := openWithApples(t, dir, oncelog.Options{Durability: durability})
+			defer s.Close(context.Background())
+			p := must(s.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "shop"}))
+			commit := func(value string) {
+				check(p.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error {
+					_, err := tx.Send(ctx, "t", oncelog.Message{Value: []byte(value)})
+					return err
+				}))
+			}
+			commit("pears")
+			point("two")
+			time.Sleep(1500 * time.Millisecond)
+			wantIs(t, s.Metrics().JournalErr, vfs.ErrPathTaken)
+			point("one")
+			time.Sleep(1500 * time.Millisecond)
+			commit("plums")
+			check(s.Close(ctx))
+			wantInDirectory(t, dir, "apples", "pears", "plums")
+		})
+	}
+}
+
+// Without another directory at the path, only a partition that needs a new file fails.
+func TestHiddenStore_ServesAfterFailedRoll(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := filepath.Join(t.TempDir(), "data")
+		s := openWithApples(t, dir, oncelog.Options{})
+		defer s.Close(context.Background())
+		check(os.Rename(dir, dir+".away"))
+		wantIs(t, must(s.Partition(partition(0))).Roll(), oncelog.ErrLatched)
+		time.Sleep(5 * time.Second)
+		check(os.Rename(dir+".away", dir))
+		time.Sleep(1500 * time.Millisecond)
+		mustAppend(t, s, partition(0), "plums")
+		check(s.Close(t.Context()))
+		wantInDirectory(t, dir, "apples", "plums")
+	})
+}
+
+// Another writer may have changed the directory, so the removal of its lock file must not end the failure.
+func TestHiddenStore_StaysFailedAfterOtherWriter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		s := openWithApples(t, dir, oncelog.Options{})
+		defer s.Close(context.Background())
+		lock := filepath.Join(dir, ".lock")
+		check(errors.Join(os.Remove(lock), os.WriteFile(lock, nil, 0o644)))
+		time.Sleep(1500 * time.Millisecond)
+		check(os.Remove(lock))
+		time.Sleep(5 * time.Second)
+		wantIs(t, s.Metrics().JournalErr, vfs.ErrPathTaken)
+		wantIs(t, s.Reopen(t.Context(), partition(0)), oncelog.ErrLatched)
+	})
 }
 
 // In these accidents, no other directory is at the store's path. Each function begins one, and returns its end.

@@ -63,7 +63,7 @@ func (c *counters) findings() (l findingList) {
 	if isHidden {
 		l.add(true, finding{levelDown, "Records are refused: the data directory is hidden or replaced",
 			text.Plain(m.JournalErr) + ". The records so far are in the earlier directory. " +
-				"Stop the broker, put the right directory at this path, and start it again.", ""})
+				"Put that directory back at this path, and the broker takes records again.", ""})
 	} else if m.JournalErr != nil {
 		l.add(true, finding{levelDown, "Records are refused: the journal cannot be written",
 			text.Plain(m.JournalErr) + ". Check the disk, then restart the broker.", ""})
