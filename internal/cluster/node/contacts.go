@@ -66,6 +66,20 @@ func (c *contacts) answer(address string, now time.Time) *protocol.Greeting {
 	return c.byAddress[address].said
 }
 
+// doubtPredecessors waits for a new answer from each address at which a replica has been admitted since another one
+// answered. That answer may be from the replica that was replaced. As the leader, this node would take it for the loss
+// of the new replica, and would make a sound voter give up its Raft log.
+func (c *contacts) doubtPredecessors(old, members protocol.Members) {
+	for _, m := range members.List {
+		_, wasMember := old.ByReplica(m.Replica)
+		isAdmitted := m.Replica != 0 && !wasMember
+		x := c.byAddress[m.Address]
+		if isAdmitted && x != nil && x.err == nil && x.said.Replica != m.Replica {
+			x.err = errNotAsked
+		}
+	}
+}
+
 // update takes a greeting of the node at the address, unless it has a later one.
 func (x *contact) update(g *protocol.Greeting, now time.Time) {
 	if x.said == nil || x.said.Started != g.Started || x.said.Serial < g.Serial {

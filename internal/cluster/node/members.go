@@ -148,6 +148,7 @@ func (l *loop) applyChange(e *pb.Entry) error {
 }
 
 func (l *loop) setMembers(members protocol.Members) error {
+	l.contacts.doubtPredecessors(l.state.Members, members)
 	if l.state.Members = members; members.Index > l.contacts.newest.Index {
 		l.contacts.newest = members
 	}
