@@ -17,7 +17,8 @@ const (
 
 // keepCheckpoints measures the free space, and has the store record its index when that is due.
 func (n *Node) keepCheckpoints() {
-	last, removals := n.tasks.now(), removalWatch{}
+	last := n.tasks.now()
+	removals := removalWatch{at: last}
 	for ok := true; ok; ok = n.tasks.sleep(n.keeping, checkInterval) {
 		free := n.measureSpace()
 		n.hold(func(h *holding) { h.free = free })

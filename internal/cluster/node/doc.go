@@ -118,10 +118,10 @@
 //
 // # Erasure in the Raft log
 //
-// After its store has removed records, a node continues its Raft log in a new file and deletes all earlier files; see
-// erase.go. A node that is down delays this by 10 s, or by up to half of a longer oncelog.erasure.ms and at most 10
-// minutes. It later copies what it has missed. The cost is that writing to newly allocated files takes more CPU time
-// than reusing old ones.
+// After its store has removed records, a node continues its Raft log in a new file, and deletes all earlier files with
+// their links; see erase.go. A node that is down delays this by 10 s, or by up to half of a longer oncelog.erasure.ms
+// and at most 10 minutes. It later copies what it has missed. The cost is that writing to newly allocated files takes
+// more CPU time than reusing old ones.
 //
 // # Nodes that hang
 //

@@ -10,37 +10,63 @@ import (
 // The Raft log has a copy of every record, and its files keep old bytes when they are used again. When the
 // store has removed records, the node therefore continues the log in a new file, has the store record its
 // index, and deletes all earlier files.
+//
+// The log also keeps a link to each removed segment to which an entry refers. A segment with deleted records may be
+// removed or rewritten much later, so the store first ends the appends to it. The erasure then covers all entries that
+// refer to it, and no link outlasts it. A second erasure after the rewrite would come too late.
+//
+// By default a removal waits up to 3 s for its erasure, which waits up to 10 s for a member that has just gone down.
+// That leaves 2 s of the promised 15 s for the work.
 const (
-	// eraseInterval is the shortest time between two erasures, and between startup and the first one. It is also the
-	// shortest time for which an erasure waits for a member that is down, which then needs a copy.
-	eraseInterval = 10 * time.Second
-	// eraseMargin is the part of the store's ErasureTime that is left for the work.
-	eraseMargin = 5 * time.Second
+	// eraseIntervalMin is the shortest time between two erasures, and between startup and the first one.
+	eraseIntervalMin = 3 * time.Second
+	// eraseAbsenceMin is the shortest time for which an erasure waits for a member that is down, which then needs a copy.
+	eraseAbsenceMin = 10 * time.Second
 	// eraseAbsenceMax is the longest time for which an erasure waits for such a member.
 	eraseAbsenceMax = 10 * time.Minute
+	// eraseMargin is the part of a longer ErasureTime that is left for the work.
+	eraseMargin = 5 * time.Second
 	// eraseWaitMax is how long it waits for a member that is catching up. A copy is followed by the entries
 	// that were committed meanwhile, so without them a large store would never catch up.
 	eraseWaitMax = time.Hour
+	// eraseRetry is the time until an erasure that has found no space is tried again.
+	eraseRetry = 10 * time.Second
 )
 
 // erasure is what the loop knows of removed records that may still be in the Raft log.
 type erasure struct {
-	removals int64     // the count of the store when the last erasure began
-	began    time.Time // zero: none has begun since startup
+	requests int64     // holding.erasures when the last erasure began
+	began    time.Time // of that erasure
 	upTo     uint64    // the files with the entries up to this one are being deleted; 0: none are
+	retryAt  time.Time // no erasure begins before this time
 }
 
-// removalWatch passes the removals of the store to the loop.
+// removalWatch asks the loop for an erasure after the store has removed records, at most once in the interval.
 type removalWatch struct {
-	store *opening
-	count int64
+	at       time.Time // of startup or of the last attempt, which the other fields describe
+	store    *opening
+	removals int64
+	isOpen   bool // a segment with deleted records may still take appends
 }
 
 // look counts a newly opened store as a removal too, because the one before it may have left some.
 func (w *removalWatch) look(n *Node, o *opening) {
-	if now := (removalWatch{o, o.Removals()}); now != *w {
-		*w = now
-		n.hold(func(h *holding) { h.removals++ })
+	_, h := n.shared()
+	// A copy can replace records too. The log may get those only later, while it catches up with the store.
+	removals := o.Removals() + h.copies + h.heals
+	isNew := o != w.store || removals != w.removals
+	isDue := isNew || w.isOpen
+	now := n.tasks.now()
+	interval, _ := n.erasureTimes()
+	if !isDue || now.Sub(w.at) < interval {
+		return
+	}
+	leave := n.tasks.alone()
+	err := o.RollDeleted(o.ctx) // The store reports a failure when its own erasure meets it.
+	leave()
+	*w = removalWatch{at: now, store: o, removals: removals, isOpen: err != nil}
+	if isNew || err == nil { // After a failure the files of the log are erased now, and the links after a later attempt.
+		n.hold(func(h *holding) { h.erasures++ })
 	}
 }
 
@@ -49,10 +75,10 @@ func (w *removalWatch) look(n *Node, o *opening) {
 //
 // With the default of 15 s, a longer restart during a deletion therefore makes that member copy what it has missed.
 // Waiting for minutes in every cluster would keep deleted records on the running nodes for that long.
-func (l *loop) erasureTimes() (interval, absence time.Duration) {
-	promised := l.o.Store.ErasureTime - eraseMargin
-	absence = max(eraseInterval, min(promised/2, eraseAbsenceMax))
-	return max(eraseInterval, promised-absence), absence
+func (n *Node) erasureTimes() (interval, absence time.Duration) {
+	promised := n.o.Store.ErasureTime - eraseMargin
+	absence = max(eraseAbsenceMin, min(promised/2, eraseAbsenceMax))
+	return max(eraseIntervalMin, promised-absence), absence
 }
 
 // beginErasure begins an erasure if one is due.
@@ -63,10 +89,7 @@ func (l *loop) beginErasure() error {
 	}
 	e.upTo = 0
 	_, h := l.shared()
-	// A copy can replace records too. The log may get those only later, while it catches up with the store.
-	removals := h.removals + h.copies + h.heals
-	interval, _ := l.erasureTimes()
-	if l.now.Sub(l.started) < interval || l.now.Sub(e.began) < interval || l.state.StoreAhead || removals == e.removals {
+	if h.erasures == e.requests || l.state.StoreAhead || l.now.Before(e.retryAt) {
 		return nil
 	}
 	ready, err := l.log.PrepareRetire()
@@ -79,13 +102,13 @@ func (l *loop) beginErasure() error {
 		}
 	}
 	if errors.Is(err, raftlog.ErrNoRoom) {
-		e.began = l.now.Add(eraseInterval - interval) // it is tried again after eraseInterval
+		e.retryAt = l.now.Add(eraseRetry)
 		return nil
 	} else if err != nil || !ready { // Without an error, the next tick looks again.
 		return err
 	}
 	_, last := l.log.Bounds()
-	*e = erasure{removals: removals, began: l.now, upTo: last.Index}
+	*e = erasure{requests: h.erasures, began: l.now, upTo: last.Index}
 	return nil
 }
 
@@ -96,5 +119,6 @@ func (l *loop) erasable() uint64 {
 		return e.upTo
 	}
 	_, absence := l.erasureTimes()
-	return min(e.upTo, l.neededBy(func(x *contact) bool { return l.now.Sub(x.heard) < absence }))
+	hasJustStarted := l.now.Sub(l.started) < absence // The other members may be starting too.
+	return min(e.upTo, l.neededBy(func(x *contact) bool { return hasJustStarted || l.now.Sub(x.heard) < absence }))
 }

@@ -87,7 +87,7 @@ type holding struct {
 	workers    int    // of those two, that have not ended
 
 	copies, copiedBytes, heals int64
-	removals                   int64 // rises when the store may have removed records
+	erasures                   int64 // of the Raft log that were requested; see removalWatch
 }
 
 // serves reports whether the store has a role.

@@ -22,6 +22,9 @@ func (w *world) filesWith(text string) (names []string) {
 	return names
 }
 
+// putOffErasure keeps the erasure that follows each startup from replacing the files of the Raft log during a story.
+func putOffErasure(o *node.Options) { o.Store.ErasureTime = time.Hour }
+
 // removals are the ways in which a record is removed. Each stores one with a secret, and returns its removal.
 var removals = map[string]func(p *producer) (remove func()){
 	"DeleteRecords": func(p *producer) func() {
@@ -131,6 +134,39 @@ func TestErase_AbsentMemberCopiesWhatItMissed(t *testing.T) {
 			w.fail("the node has made %d copies with %d bytes, want one that is much smaller than 50,000 bytes", s.Copies, s.CopiedBytes)
 		}
 	})
+}
+
+// Erasures begin sooner than they give up on a member, also those that follow the startup of the others.
+func TestErase_ShortAbsenceNeedsNoCopy(t *testing.T) {
+	for name, meanwhile := range map[string]func(*producer){
+		"removal": func(p *producer) { removals["DeleteRecords"](p)() },
+		"restart of the others": func(p *producer) {
+			p.writeSome(5)
+			stopped := p.w.processes()
+			for _, other := range stopped {
+				other.kill()
+			}
+			for _, other := range stopped {
+				p.w.boot(other.machine)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, func(w *world) {
+				m, p := running3(w)
+				w.sleep(20 * time.Second)
+				away := w.followers()[0]
+				away.stop()
+				meanwhile(p)
+				w.sleep(8 * time.Second)
+				back := w.boot(away.machine)
+				m.check()
+				if back.node.Status().Copies > 0 {
+					w.fail("an absence of 8 s has needed a copy")
+				}
+			})
+		})
+	}
 }
 
 // With a longer time for erasure, a restart needs no copy whenever the removal comes, and that time is still kept.

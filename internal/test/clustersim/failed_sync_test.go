@@ -65,6 +65,7 @@ func TestFailedSync_RestartThenBlackout(t *testing.T) {
 	for name, part := range map[string]string{"Raft log": "", "segment": events[0].String() + "/00000000000000000000.log"} {
 		t.Run(name, func(t *testing.T) {
 			play(t, func(w *world) {
+				w.configure = putOffErasure
 				m, p := running3(w)
 				var losses []*loss
 				for _, victim := range w.processes() {
@@ -80,7 +81,7 @@ func TestFailedSync_RestartThenBlackout(t *testing.T) {
 						w.boot(victim.machine)
 						// The store needs time to apply the entries again, and to make a checkpoint.
 						from, pause := 0, time.Minute
-						if name == "Raft log" { // Its first block may get a seal, and the first erasure deletes the file.
+						if name == "Raft log" { // Its first block may get a seal, and the file may be used again later.
 							from, pause = blockBytes, 5*time.Second
 						}
 						w.sleep(pause)

@@ -36,11 +36,14 @@ func TestOnce_FlippedBitsCostNoVote(t *testing.T) {
 		for _, checkpoints := range []bool{true, false} {
 			t.Run(fmt.Sprint(name, "/checkpoints=", checkpoints), func(t *testing.T) {
 				play(t, func(w *world) {
-					start := writingOnce
-					if checkpoints {
-						w.portionBytes, start = 1, running3
+					w.portionBytes = 1
+					if !checkpoints {
+						w.configure = func(o *node.Options) {
+							putOffErasure(o) // It makes a checkpoint.
+							o.Store.CheckpointInterval = time.Hour
+						}
 					}
-					m, p := start(w)
+					m, p := running3(w)
 					p.writeSlowly(1, events[0], "", 100)
 					for _, victim := range w.machines {
 						m.newProducer(fmt.Sprint("flipped", victim.number)).writeSlowly(2, events[0], "", 100)

@@ -448,6 +448,7 @@ func TestReplica_DroppedWhenHeartbeatIsAhead(t *testing.T) {
 // The leader finds the damage when the lagging node needs the entry, and has no other majority.
 func TestLog_OldEntryRotsOnLeader(t *testing.T) {
 	play(t, func(w *world) {
+		w.configure = putOffErasure
 		m, p := running3(w)
 		leader, current, lagging := lag(w, p)
 		w.sleep(3 * time.Second)

@@ -206,6 +206,10 @@ func TestSlowDisks_ReplaceTheLeaderOnlyIfAnotherIsFaster(t *testing.T) {
 func TestSlowDisk_ShowsAndOnlyTheLeaderWarns(t *testing.T) {
 	const slow = 300 * time.Millisecond
 	play(t, func(w *world) {
+		w.configure = func(o *node.Options) { // A change of the log's file takes several syncs in a row.
+			putOffErasure(o)
+			o.LogFileBytes = 1 << 20
+		}
 		m, p := running3(w)
 		leader, follower, term := w.leader(), w.followers()[0], w.term()
 		write := func(n int) {
