@@ -23,6 +23,8 @@ type Status struct {
 	Disagreements []string
 	// FreeBytesMin is Options.FreeBytesMin, or its default. Only the free space above it takes records.
 	FreeBytesMin int64
+	// LinkedBytes is the size of the removed segments that this node still keeps, because its Raft log refers to them.
+	LinkedBytes int64
 
 	// Counted since Open.
 	Elections   int64 // leaders that the node has seen
@@ -58,6 +60,7 @@ func (n *Node) Status() Status {
 	status := Status{Node: s.Node, Leader: s.Leader, Term: s.Term, Commit: s.Commit, Level: s.Level, Tolerates: s.Tolerates, Full: s.Full,
 		Waiting: s.Waiting, Disagreements: slices.Clone(s.Disagreements), Elections: s.Elections, Copies: s.Copies, Heals: s.Heals, CopiedBytes: s.CopiedBytes}
 	status.FreeBytesMin = s.FreeBytesMin
+	status.LinkedBytes = s.LinkedBytes
 	for _, m := range s.Members {
 		status.Members = append(status.Members, MemberStatus{Node: m.Node, Address: m.Address, Voter: m.Voter, Alive: m.Alive, InSync: m.InSync,
 			LastContact: m.LastContact, State: m.State.String(), Last: m.Last, Lag: m.Lag, Version: m.Version, LevelMax: m.LevelMax,

@@ -161,6 +161,7 @@ func (l *loop) newStatus(own *protocol.Greeting, h holding) *Status {
 	s := &Status{Node: l.o.Node, Leader: -1, Founding: l.state.Founding, Term: int32(l.state.Term), Commit: l.commit, Applied: h.applied,
 		Level: members.Level, Tolerates: -members.Majority(), Copies: h.copies, CopiedBytes: h.copiedBytes, Heals: h.heals, at: l.tasks.now()}
 	s.FreeBytesMin = l.o.FreeBytesMin
+	s.LinkedBytes = l.log.LinkedBytes()
 	leader := &protocol.Greeting{}
 	if m, found := members.ByReplica(l.soft.Lead); found {
 		if s.Leader = m.Node; m.Node == l.o.Node {

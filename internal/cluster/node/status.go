@@ -51,6 +51,7 @@ type Status struct {
 	Stalled       bool // the loop has not run for 2 s, so the rest is at least that old
 
 	FreeBytesMin int64 // that of Options
+	LinkedBytes  int64 // of the removed segments that the Raft log keeps
 
 	Elections   int64 // leaders that this node has seen
 	Copies      int64 // that it has completed

@@ -15,7 +15,8 @@ import (
 // A segment that is removed while entries refer to it gets a hard link in the directory of the log, so that these
 // entries need no filling. Deleting a topic or its records, retention, compaction and erasure therefore copy nothing,
 // and the name is free for a new segment at once. The link is durable before the segment loses its name, and it is
-// deleted when its entries are trimmed. A removal of records is followed by an erasure of the log, which does that.
+// deleted when its entries are trimmed. A removal of records is followed by an erasure of the log, which does that;
+// see erase.go in package node.
 //
 // Putting the removal off until then would need no link. But a new topic of the same name would have to wait for a
 // checkpoint and for the slowest node, and so would every entry behind it.
@@ -41,6 +42,7 @@ const (
 type link struct {
 	name    string
 	path    string // as hashPath returns it
+	size    int64
 	newest  position
 	holders []*outline
 }
@@ -99,7 +101,7 @@ func (l *Log) keep(segment string, holders []*outline) bool {
 	if l.linkOf(newest, path) != nil { // An earlier removal has failed, or a crash has interrupted it.
 		return l.fsys.SyncDir(l.dir) == nil
 	}
-	k := &link{path: hashPath(path), newest: newest.position(), holders: holders}
+	k := &link{path: hashPath(path), size: l.sizeOf(segment), newest: newest.position(), holders: holders}
 	k.name = filepath.Join(l.dir, fmt.Sprintf(linkFormat, k.path, k.newest.sequence, newest.file.salt, k.newest.pos))
 	if vfs.Link(l.fsys, segment, k.name) != nil {
 		return false
@@ -113,6 +115,25 @@ func (l *Log) keep(segment string, holders []*outline) bool {
 	l.mu.Unlock()
 	l.releaseLinks() // The entries may have been trimmed meanwhile.
 	return true
+}
+
+// sizeOf returns the size of a segment or link. It returns 0 after an error, because only a gauge depends on it.
+func (l *Log) sizeOf(name string) int64 {
+	info, err := l.fsys.Stat(name)
+	if err != nil {
+		return 0
+	}
+	return info.Size()
+}
+
+// LinkedBytes returns the size of the removed segments that the log keeps. Any goroutine may call it.
+func (l *Log) LinkedBytes() (bytes int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, k := range l.links {
+		bytes += k.size
+	}
+	return bytes
 }
 
 // releaseLinks leaves the links that are no longer needed to Tidy.
@@ -157,6 +178,7 @@ func (l *Log) findLinks(names []string, files []*file) {
 		_, err := fmt.Sscanf(fields, "link %s %x %x %x", &k.path, &k.newest.sequence, &salt, &k.newest.pos)
 		isOwner := func(f *file) bool { return f.sequence == k.newest.sequence && f.salt == salt }
 		if err == nil && slices.ContainsFunc(files, isOwner) {
+			k.size = l.sizeOf(name)
 			links = append(links, k)
 		}
 	}

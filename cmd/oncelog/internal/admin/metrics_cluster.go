@@ -21,6 +21,7 @@ func (e exposition) cluster(s cluster.Status) {
 	e.number("oncelog_cluster_copies_total", counter, "Copies of the store that this node has received.", float64(s.Copies))
 	e.number("oncelog_cluster_healed_partitions_total", counter, "Damaged partitions that this node has repaired.", float64(s.Heals))
 	e.number("oncelog_cluster_copied_bytes_total", counter, "Bytes received in copies and repairs.", float64(s.CopiedBytes))
+	e.number("oncelog_cluster_linked_bytes", gauge, "Size of the removed segments that this node keeps until its Raft log is trimmed.", float64(s.LinkedBytes))
 	each := func(name, help string, value func(m *cluster.MemberStatus) (v float64, known bool)) {
 		add := e.family(name, gauge, help, "node")
 		for i := range s.Members {
