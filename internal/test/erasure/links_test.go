@@ -1,0 +1,52 @@
+package erasure
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/cluster/replica"
+	"github.com/oncelog/oncelog/internal/test/sample"
+)
+
+// TestLinks_AreFoundAndCounted shows that the runs of the sweep make links, and that the search looks into them. The
+// gauge must have the size of these files, also after a restart.
+func TestLinks_AreFoundAndCounted(t *testing.T) {
+	sample.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		r := start(t, combination{setting: setting{nodes: 3}, load: load{value: large}})
+		r.killFollower()
+		r.isLoaded = true
+		r.pass(time.Second)
+		r.deleteTopic()
+		check := func(when string, wantsLinks bool) {
+			for _, m := range r.running() {
+				var size int64
+				for _, name := range r.search(m, large) {
+					if strings.HasPrefix(name, filepath.Join(dir, replica.LogDir, "link-")) {
+						info, err := m.files.Stat(name)
+						r.must(err)
+						size += info.Size()
+					}
+				}
+				if gauge := m.node.Status().LinkedBytes; gauge != size || (size > 0) != wantsLinks {
+					t.Errorf("%s, %s has links of %d bytes, and its gauge shows %d", when, m, size, gauge)
+				}
+			}
+		}
+		r.pass(time.Second)
+		check("after the deletion", true)
+
+		for _, m := range r.running() {
+			m.kill()
+			r.must(m.start())
+		}
+		r.pass(5 * time.Second)
+		check("after a restart", true)
+
+		r.pass(promised - 5*time.Second)
+		check("after the erasure", false)
+	})
+}
