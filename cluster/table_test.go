@@ -65,7 +65,7 @@ func TestTable_LeaderAndFollowers(t *testing.T) {
 	var followed [3]atomic.Int64
 	for i, node := range nodes {
 		lead := func(ctx context.Context, store *oncelog.Store) error {
-			if err := store.CreateTopic(ctx, "counts", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}); !errors.Is(err, oncelog.ErrTopicExists) && err != nil {
+			if err := store.EnsureTopic(ctx, "counts", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}); err != nil {
 				return err
 			}
 			leader.Store(int32(i))

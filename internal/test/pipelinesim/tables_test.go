@@ -46,9 +46,7 @@ func createTables(ctx context.Context, s *oncelog.Store, t totals.Topics) error 
 	err := t.Create(ctx, s)
 	for _, name := range []string{flagsTopic, ratesTopic} {
 		c := oncelog.TopicConfig{Durability: t.State, Cleanup: oncelog.CleanupCompact, TombstoneAge: time.Millisecond}
-		if e := s.CreateTopic(ctx, name, c); !errors.Is(e, oncelog.ErrTopicExists) {
-			err = errors.Join(err, e)
-		}
+		err = errors.Join(err, s.EnsureTopic(ctx, name, c))
 	}
 	if err != nil {
 		return err
