@@ -19,7 +19,8 @@ import (
 
 const (
 	bodyBytesMax = 64 << 10
-	waitMax      = time.Minute // of a long poll
+	waitMax      = time.Minute      // of a long poll
+	handleMax    = 10 * time.Second // for which a request waits until the pipeline has handled its record
 )
 
 // api has the handlers. All requests share its producer, so that their records share batches and flushes.
@@ -27,21 +28,35 @@ type api struct {
 	running  context.Context // ends when the service stops
 	store    *oncelog.Store
 	producer *oncelog.Producer
+	status   *oncelog.Table // of each order
 }
 
-func newAPI(running context.Context, store *oncelog.Store, producer *oncelog.Producer) http.Handler {
-	a := &api{running: running, store: store, producer: producer}
+func newAPI(running context.Context, store *oncelog.Store, producer *oncelog.Producer, status *oncelog.Table) http.Handler {
+	a := &api{running: running, store: store, producer: producer, status: status}
 	mux := http.NewServeMux()
 	mux.Handle("POST /orders/{order}", answer(func(r *http.Request) (any, error) { return a.post(r, "orders") }))
 	mux.Handle("POST /payments/{order}", answer(func(r *http.Request) (any, error) { return a.post(r, "payments") }))
+	mux.Handle("GET /orders/{order}", answer(a.get))
 	mux.Handle("PUT /prices", answer(a.putPrices))
 	mux.Handle("GET /topics/{topic}", answer(a.poll))
 	return http.MaxBytesHandler(mux, bodyBytesMax)
 }
 
-var errKeyReused = errors.New("this Idempotency-Key was used for another request: give each request its own")
+var (
+	errKeyReused = errors.New("this Idempotency-Key was used for another request: give each request its own")
+	errNoOrder   = errors.New("there is no such order")
+)
 
-// post stores an order or a payment once, however often the client repeats its request.
+// get returns the committed status of an order.
+func (a *api) get(r *http.Request) (any, error) {
+	status, err := a.status.Get(r.Context(), []byte(r.PathValue("order")))
+	if err == nil && status == nil {
+		err = errNoOrder
+	}
+	return json.RawMessage(status), err
+}
+
+// post stores an order or a payment once, however often the client repeats its request, and returns its result.
 func (a *api) post(r *http.Request, topic string) (any, error) {
 	amount, err := io.ReadAll(r.Body)
 	if err != nil {
@@ -68,8 +83,18 @@ func (a *api) post(r *http.Request, topic string) (any, error) {
 			return nil, errKeyReused
 		}
 	}
-	offset, err := ack.Wait(r.Context()) // It returns at once, because the record is durable.
-	return map[string]any{"offset": offset, "repeat": isRepeat}, err
+	ctx, cancel := context.WithTimeout(r.Context(), handleMax)
+	defer cancel()
+	defer context.AfterFunc(a.running, cancel)() // The pipeline stops with the service.
+	if err := ack.WaitHandled(ctx, "join"); err != nil {
+		return nil, err
+	}
+	result, err := a.status.Get(ctx, m.Key)
+	if err != nil {
+		return nil, err
+	}
+	offset, err := ack.Wait(ctx) // It returns at once, because the record is durable.
+	return map[string]any{"offset": offset, "repeat": isRepeat, "result": json.RawMessage(result)}, err
 }
 
 // putPrices changes several prices, all or none. A repeat sets the same prices, so it needs no request id.
@@ -167,7 +192,7 @@ func statusOf(err error) int {
 		return http.StatusBadRequest
 	case errors.Is(err, errKeyReused):
 		return http.StatusUnprocessableEntity
-	case errors.Is(err, oncelog.ErrUnknownPartition):
+	case errors.Is(err, errNoOrder), errors.Is(err, oncelog.ErrUnknownPartition):
 		return http.StatusNotFound
 	case errors.Is(err, oncelog.ErrOffsetOutOfRange):
 		return http.StatusRequestedRangeNotSatisfiable

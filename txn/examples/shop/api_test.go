@@ -24,7 +24,7 @@ func TestAPI_StatusCodes(t *testing.T) {
 		store, producer := newStore(t)
 		running, stop := context.WithCancel(t.Context())
 		defer stop()
-		handler := newAPI(running, store, producer)
+		handler := newAPI(running, store, producer, must(store.OpenTable(running, "status")))
 		want := func(status int, text, method, target, id, body string) {
 			t.Helper()
 			w := httptest.NewRecorder()
@@ -46,8 +46,13 @@ func TestAPI_StatusCodes(t *testing.T) {
 		want(400, "", "GET", "/topics/orders?from=-1", "", "")
 		want(416, "", "GET", "/topics/orders?from=7", "", "")
 		want(200, `{"records":[],"next":0}`, "GET", "/topics/orders?wait=30s", "", "")
-		want(200, `"offset":0`, "POST", "/orders/a", "1", "7")
-		want(200, `"repeat":true`, "POST", "/orders/a", "1", "7")
+		want(404, "no such order", "GET", "/orders/a", "", "")
+		want(503, "deadline", "POST", "/orders/a", "1", "7") // The order is stored, but no pipeline runs.
+		joined := make(chan error, 1)
+		go func() { joined <- join(running, store, time.Hour) }()
+		want(200, `{"offset":0,"repeat":true,"result":{"order":"a","status":"open","ordered":7}}`, "POST", "/orders/a", "1", "7")
+		want(200, `"repeat":false,"result":{"order":"a","status":"paid","ordered":7,"paid":6}}`, "POST", "/payments/a", "1", "6")
+		want(200, `{"order":"a","status":"paid","ordered":7,"paid":6}`, "GET", "/orders/a", "", "")
 		want(422, "Idempotency-Key", "POST", "/orders/a", "1", "8")
 		want(422, "Idempotency-Key", "POST", "/orders/b", "1", "7")
 		want(200, `{"records":[{"key":"a","value":"7"}],"next":1}`, "GET", "/topics/orders", "", "")
@@ -58,7 +63,9 @@ func TestAPI_StatusCodes(t *testing.T) {
 		if waited := time.Since(began); waited != time.Second {
 			t.Errorf("a long poll has lasted for %v, although the service stopped after 1s", waited)
 		}
+		check(<-joined)
 		check(store.Close(t.Context()))
+		want(503, "closed", "GET", "/orders/a", "", "")
 		want(503, "closed", "POST", "/orders/a", "2", "7")
 	})
 }

@@ -18,10 +18,11 @@ const (
 	lateness = 5 * time.Second
 )
 
-// receipt is the outcome of an order. Each order and each payment is part of exactly one receipt.
+// receipt is the outcome of an order. Each order and each payment is part of exactly one receipt. The table "status" has
+// the last receipt of each order, or one with the status "open" while the order or its payment waits.
 type receipt struct {
 	Order   string `json:"order"`
-	Status  string `json:"status"` // "paid", "unpaid", "unordered", or "invalid"
+	Status  string `json:"status"` // "open", "paid", "unpaid", "unordered", or "invalid"
 	Ordered uint32 `json:"ordered,omitempty"`
 	Paid    uint32 `json:"paid,omitempty"`
 }
@@ -48,8 +49,10 @@ func parse(key, value []byte) (cents uint32, err error) {
 	return uint32(n), nil
 }
 
-// joiner matches orders with their payments. It has one worker, so its state needs no lock. Every change of the state is
-// also sent to the topic "waiting", in the transaction that has the receipts and the positions in the inputs.
+// joiner matches orders with their payments. It has one worker, so its state needs no lock. The halves that wait are in a
+// map, because closeWindows walks through them. Every change of that is also sent to the topic "waiting", in the
+// transaction that has the receipts and the positions in the inputs. The map is ahead of that commit, so requests read the
+// table "status" instead.
 type joiner struct {
 	window  time.Duration
 	waiting map[string]half
@@ -58,7 +61,7 @@ type joiner struct {
 func join(ctx context.Context, store *oncelog.Store, window time.Duration) error {
 	j := &joiner{window: window, waiting: map[string]half{}}
 	return store.RunPipeline(ctx, oncelog.PipelineOptions{
-		Group: "join", Topic: "orders", MoreTopics: []string{"payments"},
+		Group: "join", Topic: "orders", MoreTopics: []string{"payments"}, Tables: []string{"status"},
 		Load: func(ctx context.Context) error { return store.ReadTopic(ctx, "waiting", j.load) },
 		Tick: j.closeWindows,
 	}, j.handle)
@@ -109,7 +112,9 @@ func (j *joiner) closeWindows(_ context.Context, _ int, caughtUp time.Time, out 
 
 func (j *joiner) keep(out *oncelog.Output, order string, h half) error {
 	j.waiting[order] = h
-	return sendJSON(out, "waiting", order, h)
+	open := receiptOf(order, h)
+	open.Status = "open"
+	return errors.Join(sendJSON(out, "waiting", order, h), putStatus(out, open))
 }
 
 func (j *joiner) forget(out *oncelog.Output, order string) error {
@@ -119,6 +124,11 @@ func (j *joiner) forget(out *oncelog.Output, order string) error {
 
 // settle sends the receipt for one half or for both.
 func settle(out *oncelog.Output, order string, halves ...half) error {
+	r := receiptOf(order, halves...)
+	return errors.Join(sendJSON(out, "receipts", order, r), putStatus(out, r))
+}
+
+func receiptOf(order string, halves ...half) receipt {
 	r := receipt{Order: order}
 	for _, h := range halves {
 		if h.Topic == "orders" {
@@ -132,7 +142,15 @@ func settle(out *oncelog.Output, order string, halves ...half) error {
 	if len(halves) == 2 {
 		r.Status = "paid"
 	}
-	return sendJSON(out, "receipts", order, r)
+	return r
+}
+
+func putStatus(out *oncelog.Output, r receipt) error {
+	text, err := json.Marshal(r)
+	if err != nil {
+		return err
+	}
+	return out.Put("status", []byte(r.Order), text)
 }
 
 func sendJSON(out *oncelog.Output, topic, key string, value any) error {

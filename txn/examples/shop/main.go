@@ -77,16 +77,24 @@ func run(ctx context.Context, store *oncelog.Store, set settings, serve func(con
 			return err
 		}
 	}
+	status, err := store.OpenTable(ctx, "status")
+	if err != nil {
+		return err
+	}
+	defer status.Close()
 	return runAll(ctx,
-		func(ctx context.Context) error { return serve(ctx, newAPI(ctx, store, producer)) },
+		func(ctx context.Context) error { return serve(ctx, newAPI(ctx, store, producer, status)) },
 		func(ctx context.Context) error { return join(ctx, store, set.window) },
 		func(ctx context.Context) error { return export(ctx, store, set.warehouse) })
 }
 
 func createTopics(ctx context.Context, store *oncelog.Store) error {
 	// A table is compacted often, and soon forgets its deleted keys. That bounds what the next start has to read.
-	table := oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, CompactionLagMax: 10 * time.Minute, TombstoneAge: 10 * time.Minute}
-	topics := map[string]oncelog.TopicConfig{"orders": {}, "payments": {}, "receipts": {}, "prices": table, "waiting": table}
+	table := oncelog.TopicConfig{
+		Cleanup: oncelog.CleanupCompact, SegmentBytes: 128 << 20, IndexIntervalBytes: 1024,
+		CompactionLagMax: 10 * time.Minute, TombstoneAge: 10 * time.Minute,
+	}
+	topics := map[string]oncelog.TopicConfig{"orders": {}, "payments": {}, "receipts": {}, "prices": table, "status": table, "waiting": table}
 	for name, config := range topics {
 		if err := store.EnsureTopic(ctx, name, config); err != nil {
 			return err
@@ -144,6 +152,7 @@ func metricsOf(store *oncelog.Store) expvar.Func {
 			"journal_failed":       m.JournalErr != nil,
 			"request_ids":          m.OnceIDs,
 			"request_ids_max":      m.OnceIDsMax,
+			"table_bytes":          m.TableBytes,
 			"ongoing_transactions": store.Transactions().Metrics().Ongoing,
 		}
 	}

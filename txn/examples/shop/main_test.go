@@ -180,20 +180,24 @@ func shopDuring(t *testing.T, url func() string, w *warehouse, faults func(progr
 		time.Sleep(5 * time.Millisecond)
 		check(ctx.Err())
 	}
-	post := func(path string, cents int64) {
+	post := func(path string, cents int64, result string) {
 		for answers := 0; answers < 2; {
-			if status, _ := request(ctx, "POST", url()+path, path, fmt.Sprint(cents)); status == http.StatusOK {
-				answers++
-			} else {
+			status, text := request(ctx, "POST", url()+path, path, fmt.Sprint(cents))
+			if status != http.StatusOK {
 				pause()
+				continue
+			}
+			answers++
+			if !strings.Contains(text, result) {
+				t.Errorf("POST %s returns %s, want %s", path, text, result)
 			}
 		}
 	}
 	var orders atomic.Int64
 	order := func() {
 		n := orders.Add(1)
-		post(fmt.Sprint("/orders/", n), n)
-		post(fmt.Sprint("/payments/", n), n)
+		post(fmt.Sprint("/orders/", n), n, `"status":"open"`)
+		post(fmt.Sprint("/payments/", n), n, `"status":"paid"`)
 	}
 	var isOver atomic.Bool
 	var clients sync.WaitGroup
