@@ -1,11 +1,10 @@
 package oncelog_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/log"
 )
 
 // Each order gets exactly one bill, even if the program is killed at any time and started again.
@@ -38,7 +38,7 @@ func ExampleStore_RunPipeline() {
 	// bill for plums
 }
 
-// Four workers add up the payments of each customer. The totals survive a power loss, and the input gets more partitions.
+// A pipeline adds up the payments of each customer in a table. The totals survive a power loss.
 func ExampleStore_RunPipeline_totals() {
 	ctx := context.Background()
 	disk := oncelog.NewMemFS()
@@ -51,64 +51,103 @@ func ExampleStore_RunPipeline_totals() {
 
 	restarted := must(oncelog.Open("data", oncelog.Options{FS: disk.CrashClone(oncelog.CrashOptions{})}))
 	defer restarted.Close(ctx)
-	check(restarted.AddPartitions(ctx, "payments", 7))
 	sendPairs(ctx, restarted, "payments", "alice=3", "bob=2")
 	check(addUp(ctx, restarted))
 
-	// A customer's total is the sum over the partitions that have had that customer's payments.
-	customers := map[string]int64{}
-	for key, total := range must(readTotals(ctx, restarted)) {
-		_, customer, _ := strings.Cut(key, "/")
-		customers[customer] += total
-	}
-	for _, customer := range slices.Sorted(maps.Keys(customers)) {
-		fmt.Println(customer, customers[customer])
+	totals := must(restarted.OpenTable(ctx, "totals"))
+	defer totals.Close()
+	for _, customer := range []string{"alice", "bob"} {
+		fmt.Printf("%s %s\n", customer, must(totals.Get(ctx, []byte(customer))))
 	}
 	// Output:
 	// alice 20
 	// bob 8
 }
 
-// addUp keeps a total for each partition and customer, so that only one worker ever changes it.
+// addUp keeps the total of each customer in a table. A payment has its customer as its key.
 func addUp(ctx context.Context, store *oncelog.Store) error {
-	// Load reads the totals and the changes of the last hour.
-	state := oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, CompactionLagMax: time.Hour}
-	if err := errors.Join(store.EnsureTopic(ctx, "totals", state), store.EnsureTopic(ctx, "dead", oncelog.TopicConfig{})); err != nil {
+	table := oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, SegmentBytes: 128 << 20, IndexIntervalBytes: 1024, CompactionLagMax: time.Hour}
+	if err := errors.Join(store.EnsureTopic(ctx, "totals", table), store.EnsureTopic(ctx, "dead", oncelog.TopicConfig{})); err != nil {
 		return err
 	}
-	var mu sync.Mutex // The workers share the map, but none of its entries.
-	var totals map[string]int64
-	o := oncelog.PipelineOptions{Group: "totals", Topic: "payments", Workers: 4, StopAtEnd: true}
-	o.Load = func(ctx context.Context) (err error) {
-		totals, err = readTotals(ctx, store)
-		return err
-	}
+	o := oncelog.PipelineOptions{Group: "totals", Topic: "payments", Tables: []string{"totals"}, StopAtEnd: true}
 	return store.RunPipeline(ctx, o, func(ctx context.Context, payment *oncelog.Record, out *oncelog.Output) error {
 		amount, err := amountOf(payment)
 		if err != nil {
 			return out.Send("dead", deadLetter(payment, err))
 		}
-		key := fmt.Sprintf("%d/%s", payment.Index, payment.Key)
-		mu.Lock()
-		totals[key] += amount
-		total := totals[key]
-		mu.Unlock()
-		return out.Send("totals", oncelog.Message{Key: []byte(key), Value: fmt.Append(nil, total)})
+		stored, err := out.Get("totals", payment.Key)
+		if err != nil {
+			return err
+		}
+		total, _ := strconv.ParseInt(string(stored), 10, 64) // A new customer has no value, which gives 0.
+		return out.Put("totals", payment.Key, fmt.Append(nil, total+amount))
 	})
 }
 
-// readTotals returns the last committed value of each key.
-func readTotals(ctx context.Context, store *oncelog.Store) (map[string]int64, error) {
-	totals := map[string]int64{}
-	err := store.ReadTopic(ctx, "totals", func(r *oncelog.Record) (err error) {
-		if r.Value == nil { // a tombstone
-			delete(totals, string(r.Key))
-			return nil
-		}
-		totals[string(r.Key)], err = strconv.ParseInt(string(r.Value), 10, 64) // The conversion copies the key.
-		return err
+// A request waits until the pipeline has handled its payment, and reads the new total.
+func ExampleAck_WaitHandled() {
+	ctx := context.Background()
+	store := must(oncelog.Open("data", oncelog.Options{FS: oncelog.NewMemFS()}))
+	defer store.Close(ctx)
+	check(store.CreateTopic(ctx, "payments", oncelog.TopicConfig{}))
+	sendPairs(ctx, store, "payments", "alice=10")
+	check(addUp(ctx, store))
+	totals := must(store.OpenTable(ctx, "totals"))
+	defer totals.Close()
+	producer := must(store.NewProducer(ctx, oncelog.ProducerOptions{}))
+
+	var pipeline sync.WaitGroup
+	defer pipeline.Wait()
+	pipeline.Go(func() { // A service leaves out StopAtEnd instead, and its pipeline runs all the time.
+		check(must(store.Find(oncelog.TopicPartition{Topic: "payments"})).Wait(ctx, log.FrontierHighWatermark, 2))
+		check(addUp(ctx, store))
 	})
-	return totals, err
+	fmt.Printf("%s\n", must(pay(ctx, producer, totals, oncelog.Message{Key: []byte("alice"), Value: []byte("7")})))
+	// Output: 17
+}
+
+// pay stores a payment, and returns a total that includes it. totals is the result of store.OpenTable(ctx, "totals").
+func pay(ctx context.Context, producer *oncelog.Producer, totals *oncelog.Table, payment oncelog.Message) ([]byte, error) {
+	ack, err := producer.Send(ctx, "payments", payment)
+	if err != nil {
+		return nil, err
+	}
+	if err := ack.WaitHandled(ctx, "totals"); err != nil { // That is the pipeline's group.
+		return nil, err
+	}
+	return totals.Get(ctx, payment.Key)
+}
+
+// A pipeline joins each order with the present price of its item, which other producers write.
+func ExampleOutput_Get() {
+	ctx := context.Background()
+	store := shop(ctx)
+	defer store.Close(ctx)
+	check(store.CreateTopic(ctx, "prices", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
+	check(store.CreateTopic(ctx, "dead", oncelog.TopicConfig{}))
+	sendPairs(ctx, store, "prices", "apples=2.00", "pears=3.00", "apples=2.50")
+
+	o := oncelog.PipelineOptions{Group: "billing", Topic: "orders", Tables: []string{"prices"}, StopAtEnd: true}
+	err := store.RunPipeline(ctx, o, func(ctx context.Context, order *oncelog.Record, out *oncelog.Output) error {
+		price, err := out.Get("prices", order.Value)
+		if err != nil || price == nil { // If the table itself has failed, the pipeline ends, and this is not committed.
+			return out.Send("dead", deadLetter(order, cmp.Or(err, errors.New("the item has no price"))))
+		}
+		return out.Send("bills", oncelog.Message{Value: fmt.Appendf(nil, "%.100s: %.20s", order.Value, price)})
+	})
+	check(err)
+
+	for _, topic := range []string{"bills", "dead"} {
+		check(store.ReadTopic(ctx, topic, func(r *oncelog.Record) error {
+			fmt.Printf("%s: %s\n", topic, r.Value)
+			return nil
+		}))
+	}
+	// Unordered output:
+	// bills: apples: 2.50
+	// bills: pears: 3.00
+	// dead: plums
 }
 
 // amountOf checks a record from any sender, and returns its amount.
@@ -177,7 +216,8 @@ func ExampleStore_RunPipeline_deduplicate() {
 	store := must(oncelog.Open("data", oncelog.Options{FS: oncelog.NewMemFS()}))
 	defer store.Close(ctx)
 	check(store.CreateTopic(ctx, "requests", oncelog.TopicConfig{}))
-	check(store.CreateTopic(ctx, "accepted", oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionAge: 24 * time.Hour, SegmentAge: time.Hour}))
+	forADay := oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact | oncelog.CleanupDelete, RetentionAge: 24 * time.Hour, SegmentAge: time.Hour}
+	check(store.CreateTopic(ctx, "accepted", forADay))
 	check(store.CreateTopic(ctx, "dead", oncelog.TopicConfig{}))
 	sendPairs(ctx, store, "requests", "r1=10", "r2=ten", "r1=10")
 	check(deduplicate(ctx, store))
@@ -196,26 +236,18 @@ func ExampleStore_RunPipeline_deduplicate() {
 	// dead: r2=ten
 }
 
-// deduplicate has one worker, so it finds a repeated id in any partition. Its own output is its state, and the retention
-// of that topic limits how many ids a new call loads. A call without StopAtEnd would also have to forget old ids, in Tick.
+// deduplicate has one worker, so it finds a repeated id in any partition. Its output is also its table, and the retention
+// of that topic decides how long an id is remembered.
 func deduplicate(ctx context.Context, store *oncelog.Store) error {
-	seen := map[string]bool{}
-	o := oncelog.PipelineOptions{Group: "deduplicate", Topic: "requests", StopAtEnd: true}
-	o.Load = func(ctx context.Context) error {
-		return store.ReadTopic(ctx, "accepted", func(r *oncelog.Record) error {
-			seen[string(r.Key)] = true
-			return nil
-		})
-	}
+	o := oncelog.PipelineOptions{Group: "deduplicate", Topic: "requests", Tables: []string{"accepted"}, StopAtEnd: true}
 	return store.RunPipeline(ctx, o, func(ctx context.Context, request *oncelog.Record, out *oncelog.Output) error {
 		if _, err := amountOf(request); err != nil { // Returning it would stop the pipeline here for good.
 			return out.Send("dead", deadLetter(request, err))
 		}
-		if seen[string(request.Key)] {
-			return nil
+		if first, err := out.Get("accepted", request.Key); err != nil || first != nil {
+			return err
 		}
-		seen[string(request.Key)] = true
-		return out.Send("accepted", oncelog.Message{Key: request.Key, Value: request.Value})
+		return out.Put("accepted", request.Key, request.Value)
 	})
 }
 

@@ -22,7 +22,7 @@ func TestLibraryTutorial(t *testing.T) {
 	const page = "docs/getting-started/library.md"
 	const loopHead = "package main\n\nimport (\n\t\"context\"\n\t\"fmt\"\n\n\t\"github.com/oncelog/oncelog\"\n)\n\n"
 	dir := t.TempDir()
-	loop := saveGoBlock(t, pipelineGuide, 4, loopHead, filepath.Join(dir, "loop.go"))
+	loop := saveGoBlock(t, pipelineGuide, 6, loopHead, filepath.Join(dir, "loop.go"))
 	runPage(t, page, filepath.Join(dir, "billing"), 3, loop)
 }
 
@@ -58,7 +58,7 @@ func TestPipelineGuide(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for nth := 1; nth <= 3; nth++ {
+	for nth := 1; nth <= 5; nth++ {
 		if block := goBlock(t, pipelineGuide, nth); !strings.Contains(string(example), block) {
 			t.Errorf("example_pipeline_test.go lacks this code of %s:\n%s", pipelineGuide, block)
 		}
@@ -153,9 +153,10 @@ func TestExamples_TakeAnyRecord(t *testing.T) {
 	}{{addUp, "payments", "totals"}, {deduplicate, "requests", "accepted"}} {
 		ctx := t.Context()
 		store := must(oncelog.Open("data", oncelog.Options{FS: oncelog.NewMemFS(), Direct: true}))
-		for _, topic := range []string{example.input, "accepted", "dead"} {
+		for _, topic := range []string{example.input, "dead"} {
 			check(store.CreateTopic(ctx, topic, oncelog.TopicConfig{}))
 		}
+		check(store.CreateTopic(ctx, "accepted", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
 		for _, m := range append(bad, oncelog.Message{Key: key, Value: amount}) {
 			var w batch.Builder
 			o := batch.Plain
