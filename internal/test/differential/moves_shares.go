@@ -224,7 +224,7 @@ func alterShareOffsets(g *gen) {
 	}
 	answer := g.ask("AlterShareGroupOffsets", object{"GroupID": g.odd("$g", "$o", ""), "Topics": list})
 	if code(answer) == errorcode.None && code(answer, "Topics", 0, "Partitions", 0) != errorcode.None {
-		g.trial.ended = true // Kafka creates the group even if it sets no offset.
+		g.trial.endAt("Kafka creates a share group even if it sets no offset")
 	}
 }
 

@@ -88,22 +88,24 @@ func (p *producer) fill(g *gen, b, stamp object, partition string) *sentBatch {
 func (p *producer) learn(g *gen, b *sentBatch, version int, answer any) {
 	if taken := code(answer) == errorcode.None; b.transactional {
 		p.refused[b.partition] = !taken
-		if b.isAhead && !taken { // see sequence-after-later-epoch
-			g.trial.ended = true
+		if b.isAhead && !taken {
+			g.trial.endAt("sequence-after-later-epoch")
 		} else if b.first >= p.next[b.partition] {
 			p.written[b.partition] = p.written[b.partition] || taken
-		} else if !taken || !p.written[b.partition] { // see sequence-after-refused-retry
-			g.trial.ended = true
+		} else if !taken || !p.written[b.partition] {
+			g.trial.endAt("sequence-after-refused-retry")
 		}
-	} else if taken && p.refused[b.partition] { // see sequence-after-refused-batch
-		g.trial.ended = true
+	} else if taken && p.refused[b.partition] {
+		g.trial.endAt("sequence-after-refused-batch")
 	}
 	switch code(answer) {
 	case errorcode.None:
 		p.last[b.partition], p.next[b.partition] = p.next[b.partition], max(p.next[b.partition], b.next)
 	case errorcode.InvalidRecord, errorcode.InvalidTimestamp, errorcode.MessageTooLarge:
 		byLog := at(answer, "LogStartOffset") != int64(-1) || code(answer) == errorcode.MessageTooLarge
-		g.trial.ended = g.trial.ended || p.id != nil && version >= produceEnlists && byLog
+		if p.id != nil && version >= produceEnlists && byLog {
+			g.trial.endAt("Kafka adds the partition of a batch that is not valid")
+		}
 	}
 }
 

@@ -42,6 +42,7 @@ type Run struct {
 
 	coverage   coverage
 	sequences  int
+	endedBy    map[string]int // how many of them each known difference has ended
 	Found      []Found
 	Unreliable []string // sequences in which Kafka gave no answer, or another one the next time
 }
@@ -63,7 +64,7 @@ var newVersions = map[string]int{
 
 // NewRun waits until both brokers are ready.
 func NewRun(c Config) (r *Run, err error) {
-	r = &Run{Config: c, began: time.Now(), reported: time.Now(), coverage: coverage{}, names: rand.Int64N(prefixes)}
+	r = &Run{Config: c, began: time.Now(), reported: time.Now(), coverage: coverage{}, endedBy: map[string]int{}, names: rand.Int64N(prefixes)}
 	kafka, ours := replay.NewPlayer(c.Kafka, replay.Options{}), replay.NewPlayer(c.Ours, replay.Options{})
 	defer kafka.Close()
 	defer ours.Close()
@@ -137,6 +138,9 @@ func (r *Run) Restart(seed uint64, how string) error {
 func (r *Run) examine(s sequence) error {
 	t, err := r.try(s, true)
 	r.sequences++
+	if t.known != "" {
+		r.endedBy[t.known]++
+	}
 	if t.err != nil {
 		r.unreliable(s, t.err.Error())
 	}
@@ -217,7 +221,7 @@ func (r *Run) covered() map[string]versions {
 // Sequences returns how many sequences were played, apart from those of the shrinker.
 func (r *Run) Sequences() int { return r.sequences }
 
-// Summarize prints the table of coverage, and the intended differences that occurred.
+// Summarize prints the table of coverage, the intended differences that occurred, and how many sequences they have ended.
 func (r *Run) Summarize() error {
 	if err := r.coverage.write(r.Progress, r.covered()); err != nil {
 		return err
@@ -227,6 +231,12 @@ func (r *Run) Summarize() error {
 			fmt.Fprintf(r.Progress, "%6d × intended: %s\n", row.Count, row)
 		}
 	}
+	ended := 0
+	for _, known := range slices.Sorted(maps.Keys(r.endedBy)) {
+		fmt.Fprintf(r.Progress, "%6d × ended a sequence: %s\n", r.endedBy[known], known)
+		ended += r.endedBy[known]
+	}
+	fmt.Fprintf(r.Progress, "known differences have ended %d of %d sequences early\n", ended, r.sequences)
 	r.progress()
 	return nil
 }

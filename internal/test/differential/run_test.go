@@ -4,6 +4,7 @@ import (
 	"io"
 	"os"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -96,6 +97,15 @@ func TestRun_EqualBrokers(t *testing.T) {
 	}
 	if len(r.Missing())+len(r.Found)+len(r.Unreliable) > 0 {
 		t.Errorf("never sent: %v\ndifferences: %v\nnot reliable: %v", r.Missing(), r.Found, r.Unreliable)
+	}
+	var summary strings.Builder
+	r.Progress = &summary
+	if err := r.Summarize(); err != nil {
+		t.Fatal(err)
+	}
+	ends := regexp.MustCompile(`\d+ × ended a sequence: .*\nknown differences have ended [1-9]\d* of \d+ sequences`)
+	if !ends.MatchString(summary.String()) {
+		t.Errorf("the summary lacks the sequences that ended early:\n%s", &summary)
 	}
 }
 

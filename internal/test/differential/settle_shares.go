@@ -135,7 +135,7 @@ func (g *gen) unload() {
 		return
 	}
 	if g.shares.fromEnd { // Kafka would choose the start offsets again, because it stores them only with a change.
-		g.trial.ended = true
+		g.trial.endAt("Kafka chooses the start offsets of a share group again")
 		return
 	}
 	g.drain()

@@ -23,9 +23,10 @@ type trial struct {
 	steps    []any // with Kafka's answers
 	moves    int   // how many have begun
 	findings []finding
-	ended    bool  // the brokers are in different states
-	trimmed  bool  // records of the share group were deleted
-	err      error // of Kafka, or of the sequence
+	ended    bool   // the brokers are in different states
+	known    string // the known difference that has ended the sequence, or ""
+	trimmed  bool   // records of the share group were deleted
+	err      error  // of Kafka, or of the sequence
 }
 
 // finding is a difference that is not intended.
@@ -84,6 +85,13 @@ func (r *Run) try(s sequence, counts bool) (*trial, error) {
 func (t *trial) fail(err error) {
 	if err != nil && !t.ended {
 		t.ended, t.err = true, fmt.Errorf("step %d: %w", len(t.steps), err)
+	}
+}
+
+// endAt ends the sequence at a known difference, after which the brokers are in different states.
+func (t *trial) endAt(known string) {
+	if !t.ended {
+		t.ended, t.known = true, known
 	}
 }
 
@@ -160,12 +168,14 @@ func (t *trial) askKafka(step object) replay.Answer {
 func (t *trial) compare(step object, got replay.Answer) {
 	api, _ := got.To["send"].(string)
 	if t.showsLateStart(api, step["expect"], got.Value) {
-		t.ended = true
+		t.endAt("Kafka keeps deleted records in the window of a share group")
 		return
 	}
 	for _, d := range t.ours.Against(step, got) {
-		if t.run.Intended.Find("", got.To, step["expect"], d) != nil {
-			t.ended = t.ended || d.Parts(api)
+		if row := t.run.Intended.Find("", got.To, step["expect"], d); row != nil {
+			if d.Parts(api) {
+				t.endAt(row.String())
+			}
 			continue
 		}
 		t.findings = append(t.findings, finding{d, api, got.To["version"], len(t.steps), t.moves})
