@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
+
+	"github.com/oncelog/oncelog/internal/test/chance"
 )
 
 // oddRecords returns n random records with unusual fields: nulls, empty values, many
@@ -45,7 +47,7 @@ func oddRecords(random *rand.Rand, n int) []plain {
 
 // TestBuildRead: a built batch is valid, and its records are read back unchanged.
 func TestBuildRead(t *testing.T) {
-	seed := rand.Uint64()
+	seed := chance.Source(t).Uint64()
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
 	var w Builder

@@ -17,6 +17,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/fetchsession"
+	"github.com/oncelog/oncelog/internal/test/chance"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
@@ -229,7 +230,7 @@ func (d *disturbance) toggleACL() {
 // new connection gets.
 func TestFetch_IdlePartitionsFollowChanges(t *testing.T) {
 	t.Parallel()
-	seed := rand.Uint64()
+	seed := chance.Source(t).Uint64()
 	r, failing := rand.New(rand.NewPCG(seed, 0)), new(atomic.Bool)
 	disk := faultfs.New(oncelog.NewMemFS(), faultfs.Plan{Faults: []faultfs.Fault{{
 		Kinds: []faultfs.Kind{faultfs.Sync}, Forever: true,

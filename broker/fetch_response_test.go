@@ -7,12 +7,14 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/internal/test/chance"
 )
 
 // TestFetchResponse_Encode compares the encoding without copies with that of the client
 // library, in every version and for random responses.
 func TestFetchResponse_Encode(t *testing.T) {
-	seed := rand.Uint64()
+	seed := chance.Source(t).Uint64()
 	r := rand.New(rand.NewPCG(seed, 0))
 	t.Logf("seed %d", seed)
 	var buf []byte

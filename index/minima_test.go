@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"testing"
+
+	"github.com/oncelog/oncelog/internal/test/chance"
 )
 
 // history returns the aborted transactions of a log in which producers begin and end
@@ -57,7 +59,7 @@ func history(r *rand.Rand, n, openMax, longEvery int) []AbortedTxn {
 }
 
 func TestOverlappingRandom(t *testing.T) {
-	seed := rand.Uint64()
+	seed := chance.Source(t).Uint64()
 	t.Logf("seed %d", seed)
 	r := rand.New(rand.NewPCG(seed, 0))
 	for _, c := range []struct{ n, openMax, longEvery int }{

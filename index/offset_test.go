@@ -8,6 +8,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/oncelog/oncelog/internal/test/chance"
 )
 
 func TestOffsetAppend(t *testing.T) {
@@ -98,7 +100,7 @@ func TestLoadOffset(t *testing.T) {
 
 // TestOffsetForms compares the index as appended, loaded and viewed with a linear search.
 func TestOffsetForms(t *testing.T) {
-	seed := rand.Uint64()
+	seed := chance.Source(t).Uint64()
 	t.Logf("seed %d", seed)
 	r := rand.New(rand.NewPCG(seed, 0))
 	for _, n := range []int{0, 1, 2, 15, 16, 17, 100, 9000} {

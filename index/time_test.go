@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/oncelog/oncelog/internal/test/chance"
 )
 
 func TestTimeMaybeAppend(t *testing.T) {
@@ -98,7 +100,7 @@ func timeBytes(t *testing.T, base int64, entries []TimeEntry) []byte {
 
 // TestTimeForms compares the index as appended, loaded and viewed with a linear search.
 func TestTimeForms(t *testing.T) {
-	seed := rand.Uint64()
+	seed := chance.Source(t).Uint64()
 	t.Logf("seed %d", seed)
 	r := rand.New(rand.NewPCG(seed, 0))
 	for _, n := range []int{0, 1, 2, 16, 17, 100, 9000} {

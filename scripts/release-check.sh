@@ -7,6 +7,9 @@
 #
 # bin/release-check has a log and a result for each suite. Remove SUITE.result to repeat one that has passed. The exit
 # status is 0 if the selected suites have all passed on this commit, 1 if not, 2 for wrong usage, and 130 after a signal.
+#
+# A second run cannot wash out a failure. Each suite gets a SEED that follows from the commit, so it tries the same
+# histories again. The log of a failed run is kept. If timing decides, and a later run passes, the table says so.
 set -euo pipefail
 
 cd "$(dirname "$0")/.."
@@ -59,7 +62,20 @@ save() {
 	mv "$out/$1.new" "$out/$1.result"
 }
 
-has_passed() { grep -qsxE "$commit [0-9]+ passed" "$out/$1.result"; }
+has_passed() { grep -qsxE "$commit [0-9]+ passed.*" "$out/$1.result"; }
+
+# seed_of SUITE: prints a number above 0, which the suites would take for a random seed.
+seed_of() { echo $(($(cksum <<<"$commit $1" | cut -d ' ' -f 1) + 1)); }
+
+# failure_log SUITE N: prints the file that keeps the log of the suite's Nth failure on this commit.
+failure_log() { echo "$out/$1.${commit:0:8}.failed-$2.log"; }
+
+# failures SUITE: prints how often it has failed on this commit.
+failures() {
+	local n=0
+	while [[ -e $(failure_log "$1" $((n + 1))) ]]; do n=$((n + 1)); done
+	echo "$n"
+}
 
 is_unchanged() { [[ $(git rev-parse HEAD) == "$commit" && -z $(git status --porcelain --untracked-files=no) ]]; }
 
@@ -80,7 +96,7 @@ stop() {
 # so a question for a password fails instead of waiting unseen.
 execute() {
 	local group status=0
-	setsid env --default-signal timeout --verbose --kill-after "$stop_seconds" "$time_max" \
+	setsid env --default-signal "SEED=$(seed_of "$1")" timeout --verbose --kill-after "$stop_seconds" "$time_max" \
 		bash -c "${commands[$1]}" </dev/null &>"$out/$1.log" 9>&- &
 	group=$!
 	((interrupted)) || wait "$group" || status=$?
@@ -90,7 +106,7 @@ execute() {
 
 # run SUITE: runs it, and saves its result. Descriptor 9 must be the suite's lock file.
 run() {
-	local began=$SECONDS result=passed missing
+	local began=$SECONDS result=passed status=0 missing attempt kept
 	if ! flock --nonblock 9; then
 		echo "$1: another release-check is running it"
 		return
@@ -100,13 +116,22 @@ run() {
 		save "$1" 0 "not run: needs$missing"
 		return
 	fi
-	echo "$(date +%T) ${commands[$1]} >$out/$1.log"
+	echo "$(date +%T) SEED=$(seed_of "$1") ${commands[$1]} >$out/$1.log"
 	save "$1" 0 "not finished" # This stays if the script is killed.
-	execute "$1" || result="FAILED: see $out/$1.log"
+	attempt=$(($(failures "$1") + 1))
+	execute "$1" || status=$?
 	if ((interrupted)); then
 		result=interrupted
 	elif ! is_unchanged; then
 		result="invalid: the checkout changed meanwhile"
+	elif ((status != 0)); then
+		kept=$(failure_log "$1" "$attempt")
+		cp "$out/$1.log" "$kept"
+		result=FAILED
+		((attempt == 1)) || result+=" again"
+		result+=" with SEED=$(seed_of "$1"): see $kept"
+	elif ((attempt > 1)); then
+		result="passed in run $attempt: see $(failure_log "$1" 1)"
 	fi
 	save "$1" $((SECONDS - began)) "$result"
 	[[ $result != FAILED* ]] || tail -n 20 "$out/$1.log"
@@ -158,7 +183,7 @@ largest() { printf '%s\n' "$@" | sort -n | tail -n 1; }
 
 # show_table ends with a row for all suites, which has the time of the longest track.
 show_table() {
-	local name track tested seconds result passed=0
+	local name track tested seconds result passed=0 unsteady=
 	local -A track_seconds track_minutes
 	echo
 	row SUITE TRACK COMMIT TOOK PLANNED RESULT
@@ -169,16 +194,19 @@ show_table() {
 		row "$name" "$track" "${tested:0:8}" "$(duration "$seconds")" "${planned[$name]}m" "$result"
 		track_seconds[$track]=$((${track_seconds[$track]:-0} + seconds))
 		track_minutes[$track]=$((${track_minutes[$track]:-0} + ${planned[$name]}))
-		[[ $result != passed ]] || passed=$((passed + 1))
+		[[ $result != passed* ]] || passed=$((passed + 1))
+		[[ $result != "passed in run"* ]] || unsteady+=" $name"
 	done
 	seconds=$(largest "${track_seconds[@]}")
 	row all - "${commit:0:8}" "$(duration "$seconds")" "$(largest "${track_minutes[@]}")m" "$passed of ${#suites[@]} passed"
 	echo
 	echo "The nightly workflow has the full length of the suites that scripts/release-suites.txt shortens."
-	if ((passed == ${#suites[@]})); then
-		echo "Commit ${commit:0:8} can be released."
-	else
+	if ((passed < ${#suites[@]})); then
 		echo "Commit ${commit:0:8} cannot be released yet. \"make release-check\" runs the suites that remain."
+	elif [[ -n $unsteady ]]; then
+		echo "Commit ${commit:0:8} has failed before it passed. Do not release it until you know the cause in:$unsteady."
+	else
+		echo "Commit ${commit:0:8} can be released."
 	fi
 }
 

@@ -4,7 +4,7 @@
 #   scripts/sim.sh TAGS TIME
 #
 # The simulators share TIME, such as 90s or 1h30m, for their random histories. Compiling, the fixed histories and the
-# search for the seeded bugs add to it. The Makefile explains SIMBUGS, SHARE, OVERLAP and MANYCORES.
+# search for the seeded bugs add to it. The Makefile explains SEED, SIMBUGS, SHARE, OVERLAP and MANYCORES.
 set -euo pipefail
 
 cd "$(dirname "$0")/.."
@@ -28,7 +28,7 @@ simulators=(
 	"./internal/test/pipelinesim -pipelinesim.duration=PART"
 	"./internal/test/tiersim -tiersim.duration=PART"
 	"./internal/test/clustersim -clustersim.duration=PART -clustersim.stories=$((1 + seconds / 240)) -overlap=${OVERLAP:-0}"
-	"./internal/cluster/replica -run Histories -seed=$(date +%s) -seeds=$((20 + seconds / 4))"
+	"./internal/cluster/replica -run Histories -seed=${SEED:-$(date +%s)} -seeds=$((20 + seconds / 4))"
 	"./broker/internal/membership -run Histories -group.duration=PART"
 )
 part=$((seconds * 1000 / ${#simulators[@]}))ms

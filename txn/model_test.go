@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/test/chance"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -55,8 +56,9 @@ func TestModel(t *testing.T) {
 		runModel(t, *modelSeed)
 		return
 	}
+	seeds := chance.Source(t)
 	for range *modelRuns {
-		if seed := rand.Uint64(); !runModel(t, seed) {
+		if seed := seeds.Uint64(); !runModel(t, seed) {
 			return
 		}
 	}

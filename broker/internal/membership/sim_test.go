@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/test/chance"
 	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
@@ -335,11 +336,12 @@ func TestGroup_Histories(t *testing.T) {
 		}
 		return
 	}
+	seeds := chance.Source(t)
 	begin, n := time.Now(), 0
 	for ; n < histories || time.Since(begin) < *durationFlag; n++ {
 		seed := uint64(n + 1)
 		if n >= histories/2 {
-			seed = rand.Uint64()
+			seed = seeds.Uint64()
 		}
 		if err := run(seed, false); err != nil {
 			report(t, err)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/chance"
 	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
@@ -241,7 +242,7 @@ func (h *history) piece() error {
 // expiration, limits, restarts and concurrent snapshots.
 func TestHistoriesEqualModel(t *testing.T) {
 	sample.Slow(t)
-	seeds := []uint64{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, rand.Uint64()}
+	seeds := []uint64{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, chance.Source(t).Uint64()}
 	if *historySeed != 0 {
 		seeds = []uint64{*historySeed}
 	}

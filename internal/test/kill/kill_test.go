@@ -3,11 +3,11 @@ package kill
 import (
 	"cmp"
 	"flag"
-	"math/rand/v2"
 	"os"
 	"testing"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/test/chance"
 	"github.com/oncelog/oncelog/internal/test/rig"
 )
 
@@ -48,7 +48,7 @@ func TestKill(t *testing.T) {
 	}
 	seed := *seedFlag
 	if seed == 0 {
-		seed = rand.Uint64N(1 << 32)
+		seed = chance.Source(t).Uint64N(1 << 32)
 	}
 	kills := cmp.Or(*roundsFlag, killsDefault)
 	t.Logf("%d kills, from seed %d on, in %s", kills, seed, parent)

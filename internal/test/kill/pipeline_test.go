@@ -2,10 +2,11 @@ package kill
 
 import (
 	"cmp"
-	"math/rand/v2"
 	"os"
 	"testing"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/test/chance"
 )
 
 // TestPipeline kills processes that consume, transform and produce, and checks that every
@@ -16,7 +17,7 @@ func TestPipeline(t *testing.T) {
 		parent = t.TempDir()
 	}
 	if seed == 0 {
-		seed = rand.Uint64N(1 << 32)
+		seed = chance.Source(t).Uint64N(1 << 32)
 	}
 	t.Logf("%d kills, from seed %d on, in %s", kills, seed, parent)
 	begin := time.Now()

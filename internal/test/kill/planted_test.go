@@ -3,11 +3,11 @@
 package kill
 
 import (
-	"math/rand/v2"
 	"os"
 	"strings"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/test/chance"
 	"github.com/oncelog/oncelog/internal/test/plant"
 )
 
@@ -27,9 +27,9 @@ func TestPlanted(t *testing.T) {
 	plant.Require()
 	for _, bug := range killable {
 		t.Run(strings.ReplaceAll(string(bug), " ", "_"), func(t *testing.T) {
-			kills := 0
+			kills, seeds := 0, chance.Source(t)
 			for range plantedLives {
-				l, err := newLife(t.TempDir(), rand.Uint64N(1<<32))
+				l, err := newLife(t.TempDir(), seeds.Uint64N(1<<32))
 				if err != nil {
 					t.Fatal(err)
 				}

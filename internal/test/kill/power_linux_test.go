@@ -7,7 +7,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -15,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/test/chance"
 	"github.com/oncelog/oncelog/internal/test/loopdisk"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -82,7 +82,7 @@ func TestPowerLoss(t *testing.T) {
 	parent := cmp.Or(*dirFlag, t.TempDir())
 	for _, kind := range loopdisk.FileSystems {
 		t.Run(kind, func(t *testing.T) {
-			seed, end := cmp.Or(*seedFlag, rand.Uint64N(1<<32)), time.Now().Add(*powerFlag/time.Duration(len(loopdisk.FileSystems)))
+			seed, end := cmp.Or(*seedFlag, chance.Source(t).Uint64N(1<<32)), time.Now().Add(*powerFlag/time.Duration(len(loopdisk.FileSystems)))
 			for more := true; more; more, seed = time.Now().Before(end), seed+1 {
 				l, err := cutAppends(ctx, parent, kind, seed, "")
 				if err != nil {

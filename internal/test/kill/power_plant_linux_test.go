@@ -4,11 +4,11 @@ package kill
 
 import (
 	"errors"
-	"math/rand/v2"
 	"strings"
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/chance"
 	"github.com/oncelog/oncelog/internal/test/loopdisk"
 	"github.com/oncelog/oncelog/internal/test/plant"
 )
@@ -19,9 +19,9 @@ func TestPowerLoss_SeededBug(t *testing.T) {
 	ctx := needPower(t)
 	for _, kind := range loopdisk.FileSystems {
 		t.Run(kind, func(t *testing.T) {
-			losses := 0
+			losses, seeds := 0, chance.Source(t)
 			for range plantedLives {
-				l, err := cutAppends(ctx, t.TempDir(), kind, rand.Uint64N(1<<32), string(plant.PortionUnsynced))
+				l, err := cutAppends(ctx, t.TempDir(), kind, seeds.Uint64N(1<<32), string(plant.PortionUnsynced))
 				if err != nil && !errors.Is(err, oncelog.ErrCorrupt) {
 					t.Fatalf("want a damaged log, got %v", err)
 				}

@@ -3,13 +3,14 @@ package rig
 import (
 	"flag"
 	"fmt"
-	"math/rand/v2"
 	"runtime"
 	"runtime/debug"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/test/chance"
 )
 
 // Violation is a broken guarantee.
@@ -113,6 +114,7 @@ func (r *Runner[C]) Test(t *testing.T, fixed, random int64) {
 	if *r.histories != 0 {
 		random = *r.histories
 	}
+	seeds := chance.Source(t)
 	begin, n := time.Now(), int64(0)
 	counts, v := r.RunAll(func() (uint64, bool) {
 		n++
@@ -120,9 +122,9 @@ func (r *Runner[C]) Test(t *testing.T, fixed, random int64) {
 		case n <= fixed:
 			return uint64(n), true
 		case *r.duration > 0:
-			return rand.Uint64(), time.Since(begin) < *r.duration
+			return seeds.Uint64(), time.Since(begin) < *r.duration
 		}
-		return rand.Uint64(), n <= fixed+random
+		return seeds.Uint64(), n <= fixed+random
 	}, "")
 	t.Logf("%s: %+v", time.Since(begin).Round(time.Millisecond), counts)
 	if v == nil {

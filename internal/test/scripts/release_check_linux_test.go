@@ -20,10 +20,39 @@ func TestReleaseCheck_Failure(t *testing.T) {
 	c := newClone(t, first, "broken a 4 - echo the reason; test -e bin/fixed", last)
 	head := c.head()
 	c.want(1, check, "the reason", "SUITE TRACK COMMIT TOOK PLANNED RESULT", "first a "+head+` \d+m\d\ds 1m passed`,
-		"broken .* FAILED: see bin/release-check/broken.log", "all .* 7m 2 of 3 passed", ".* cannot be released yet.*")
+		"broken .* FAILED with SEED=.*", "all .* 7m 2 of 3 passed", ".* cannot be released yet.*")
 	c.write("bin/fixed", "")
-	c.want(0, check, "broken .* passed", "Commit "+head+" can be released.")
+	c.want(0, check, "broken .* passed in run 2: .*", "all .* 3 of 3 passed")
 	c.want(0, ran, "first last")
+}
+
+// The suite fails with the seed of its first run, and with no other.
+func TestReleaseCheck_RepeatsTheFailingSeed(t *testing.T) {
+	const rare = `rare a 1 - [ -e bin/seed ] || echo $SEED >bin/seed; [ "$SEED" != "$(cat bin/seed)" ]`
+	c := newClone(t, rare, "other a 1 - echo $SEED >bin/other")
+	logs := "bin/release-check/rare." + c.head()
+	c.want(1, "SEED=1 "+check, `rare .* FAILED with SEED=[1-9]\d*: see `+logs+".failed-1.log")
+	seed := c.want(0, "cat bin/seed")
+	c.want(1, "SEED=2 "+check, "rare .* FAILED again with SEED="+seed+": see "+logs+".failed-2.log", ".* cannot be released yet.*")
+	c.want(1, "cmp bin/seed bin/other")
+
+	c.want(0, "git commit --allow-empty -qm second")
+	c.want(0, check, "rare .* passed", "Commit "+c.head()+" can be released.")
+	c.want(0, "ls "+logs+".failed-{1,2}.log")
+}
+
+func TestReleaseCheck_RemembersAFailureThatPassesLater(t *testing.T) {
+	c := newClone(t, first, "timed a 1 - echo >>bin/runs; echo run $(wc -l <bin/runs); test -e bin/lucky")
+	log := "bin/release-check/timed." + c.head() + ".failed-1.log"
+	c.want(1, check)
+	c.write("bin/lucky", "")
+	for _, command := range []string{check, check, check + " --table", "rm bin/release-check/*.result && " + check} {
+		out := c.want(0, command, "timed .* passed in run 2: see "+log, ".* Do not release it until you know the cause in: timed.")
+		if strings.Contains(out, "can be released") {
+			t.Errorf("%s has washed out the failure:\n%s", command, out)
+		}
+	}
+	c.want(0, "cat "+log, "run 1")
 }
 
 func TestReleaseCheck_Durations(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/chance"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -32,7 +33,7 @@ type liveWriter struct {
 // there, once and in order.
 func TestLiveStore(t *testing.T) {
 	sample.Slow(t)
-	rng := rand.New(rand.NewPCG(rand.Uint64(), 0))
+	rng := rand.New(rand.NewPCG(chance.Source(t).Uint64(), 0))
 	mem := vfs.NewMem()
 	var writers []*liveWriter
 	for i := range 6 {
