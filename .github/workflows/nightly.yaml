@@ -59,3 +59,14 @@ jobs:
           name: ${{ matrix.target }}-${{ github.run_attempt }}
           path: ${{ runner.temp }}/${{ matrix.target }}.tar.gz
           retention-days: 30
+
+  vulnerabilities:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-go@v6
+        with:
+          go-version: 1.26.x
+          check-latest: true
+      - run: go run golang.org/x/vuln/cmd/govulncheck@latest ./...
