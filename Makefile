@@ -30,7 +30,7 @@ TRIMPATH ?= -trimpath
 
 # The checks share one build of this module, which compiles faster without debug information. Some tests run the go
 # command, and with the same flags it finds the packages already compiled.
-CHECKS = test test-ci test-full test-bugs test-sql lint staticcheck race sim kill liveness stress docs api costs costs-since
+CHECKS = test test-ci test-full test-bugs test-sql lint staticcheck race sim kill liveness erasure stress docs api costs costs-since
 # These large dependencies also compile faster without optimization.
 SLOW_TO_COMPILE = github.com/aws/... github.com/twmb/franz-go/pkg/kgo github.com/twmb/franz-go/pkg/kadm
 CHECK_FLAGS := $(shell $(GO) env GOFLAGS) $(TRIMPATH) '-tags=$(TAGS)' -gcflags=github.com/oncelog/oncelog/...=-dwarf=false \

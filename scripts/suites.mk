@@ -2,6 +2,8 @@
 
 # How many histories make liveness runs. SEED is the seed of the first; empty: the time.
 HISTORIES ?= 20000
+# make erasure plays one in so many combinations.
+ONEIN ?= 1
 # How long make stress runs in memory, and again on disk.
 STRESSTIME ?= 1m
 # How long make stress-fallbacks runs without each feature.
@@ -106,11 +108,14 @@ cover: ## coverage by function, and bin/cover.html
 	$(GO) tool cover -func=bin/cover.out | tail -n 1
 
 ##@ Faults and load
-.PHONY: liveness stress stress-fallbacks kill kill-sql power-loss kernels systemd docker tier memory
+.PHONY: liveness erasure stress stress-fallbacks kill kill-sql power-loss kernels systemd docker tier memory
 
 liveness: bugs ## check that every wait ends, with real goroutines and shortages, in HISTORIES (20000) histories
 	$(GO) test -count=1 -tags '$(TAGS) plant' $(BUGS) -timeout 0 -v -run Planted ./internal/test/liveness
 	$(GO) test -count=1 -tags $(TAGS) -timeout 0 -v ./internal/test/liveness -liveness.histories=$(HISTORIES) -liveness.from=$(or $(SEED),$$(date +%s))
+
+erasure: ## remove a value in each way, on a store and a cluster, and search all files for it after the promised time: ONEIN=1
+	$(GO) test -vet=off -count=1 -tags $(TAGS) -timeout 0 ./internal/test/erasure -erasure.sample=$(ONEIN)
 
 stress: bugs ## all operations concurrently under the race detector, for STRESSTIME (1m) in memory and on disk
 	$(GO) test -count=1 -tags '$(TAGS) plant' $(BUGS) -run Planted ./internal/test/stress
