@@ -2,6 +2,7 @@ package erasure
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"time"
 
@@ -95,6 +96,9 @@ var ways = []way{
 		remove: func(r *run) { r.alter(compactedSoon) },
 	},
 	{name: "compaction of an aborted record", write: writeAborted, remove: func(r *run) { r.alter(compactedSoon) }},
+
+	{name: "Output.Put of a newer value", topic: compactedSoon, write: writeToTable, remove: func(r *run) { r.change([]byte("newer")) }},
+	{name: "Output.Put of nil", topic: compactedSoon, write: writeToTable, remove: func(r *run) { r.change(nil) }},
 }
 
 // writeMarked stores the value in a small batch and in a large one.
@@ -120,6 +124,31 @@ func writeAborted(r *run) {
 	r.must(err)
 	r.must(tx.Abort(r.ctx))
 	r.must(p.Close(r.ctx))
+}
+
+// writeToTable is writeMarked for a pipeline that has the events as its table.
+func writeToTable(r *run) {
+	r.change([]byte(marked))
+	r.last = r.change([]byte(marked + large))
+}
+
+// change lets a pipeline put a value into the table of the events, and returns the offset of that record. The pipeline's
+// input does not have the value.
+func (r *run) change(value []byte) int64 {
+	cause := r.put(others, record{"key", "change"})
+	s := r.leader()
+	p, err := s.Find(events)
+	r.must(err)
+	before, err := p.Offsets()
+	r.must(err)
+	o := oncelog.PipelineOptions{Group: "changer", Topic: others.Topic, Tables: []string{events.Topic}, StopAtEnd: true}
+	r.must(s.RunPipeline(r.ctx, o, func(_ context.Context, input *oncelog.Record, out *oncelog.Output) error {
+		if input.Offset != cause {
+			return nil
+		}
+		return out.Put(events.Topic, input.Key, value)
+	}))
+	return before.LogEnd
 }
 
 // showsMarked reports whether the record at the offset r.last has the value.
