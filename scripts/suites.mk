@@ -36,10 +36,10 @@ CHAOSTIME ?= 2m
 FAULTS ?=
 # make cluster-resume: how long the faults are repeated; 0: each is played once.
 RESUMETIME ?= 0
-# make differential: the seed of its first sequence (empty: a random one), how long it plays
-# sequences (0: only that one), how many of them restart the brokers, and the first of its
-# seven ports (0: free ones).
+# The seed from which the simulators and the other suites draw their random histories; empty: a random one.
 SEED ?=
+# make differential: how long it plays sequences (0: only that of SEED), how many of them restart
+# the brokers, and the first of its seven ports (0: free ones).
 DIFFTIME ?= 3m
 DIFFRESTARTS ?= 2
 DIFFPORT ?= 0
@@ -59,7 +59,9 @@ DATABASE_TAGS = $(TAGS) libsqlite3
 # The flag that builds with the seeded bugs, and the packages in which make test-bugs looks for them.
 BUGS = -overlay '$(CURDIR)/bin/bugs/overlay.json'
 BUG_TESTS = ./internal/cluster/raftlog ./internal/partition/wal/buffer ./internal/cluster/replica ./broker/internal/membership \
-	$(addprefix ./internal/test/,sim txnsim queuesim producersim pipelinesim tiersim clustersim liveness stress kill)
+	$(addprefix ./internal/test/,sim txnsim queuesim producersim pipelinesim tiersim clustersim liveness stress kill costs)
+# make test-bugs: a regular expression for the names of its tests.
+PLANTED ?= Planted
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 ##@ More tests
@@ -74,7 +76,7 @@ test-latest: ## make test with the newest versions of all dependencies, in a cop
 		$(GO) get -C "$$copy" -u -t $(PKG) && $(MAKE) -C "$$copy" test
 
 test-bugs: bugs ## check that the tests find the seeded bugs, except those that need root or other servers: PKG=packages
-	$(GO) test -vet=off -tags '$(TAGS) plant allcases' $(BUGS) -timeout 0 -run Planted $(or $(filter-out ./...,$(PKG)),$(BUG_TESTS))
+	$(GO) test -vet=off -tags '$(TAGS) plant allcases' $(BUGS) -timeout 0 -run '$(PLANTED)' $(or $(filter-out ./...,$(PKG)),$(BUG_TESTS))
 
 test-readme: ## run the README's commands unshortened, in a fresh clone of the last commit
 	$(GO) test -count=1 -timeout 0 -v ./internal/test/readme -readme.full
