@@ -113,6 +113,9 @@ func (t *Table) catchUp(ctx context.Context) error {
 			if err != nil {
 				return t.explain(p, err)
 			}
+			if t.afterRead != nil {
+				t.afterRead()
+			}
 			if skipped > 0 {
 				end = p.log().Frontiers().LastStable
 			}
@@ -188,6 +191,9 @@ func (t *Table) note(nth int, r *batch.Record) {
 	u := update{DigestOf(r.Key), r.Offset}
 	if r.Value == nil {
 		u.offset = -1
+	}
+	if t.each != nil {
+		t.each(u.digest, r)
 	}
 	t.updates = append(t.updates, u)
 	if len(t.updates) == updatesMax {
