@@ -289,19 +289,27 @@ func (j *letterJob) headersOf(r *batch.Record) []batch.RecordHeader {
 	if !j.config.lettersOfQueue {
 		return nil
 	}
-	return slices.DeleteFunc(r.Headers.Append(nil), func(h batch.RecordHeader) bool { return strings.HasPrefix(h.Key, headerPrefix) })
+	return slices.DeleteFunc(r.Headers.Append(nil), IsLetterHeader)
+}
+
+// IsLetterHeader reports whether a header is one of those that a dead letter adds to its record.
+func IsLetterHeader(h batch.RecordHeader) bool { return strings.HasPrefix(h.Key, headerPrefix) }
+
+// LetterHeaders returns Kafka's headers for the dead letter of a record.
+func LetterHeaders(from topic.Partition, offset int64, group string, deliveries int, message string) []batch.RecordHeader {
+	number := func(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
+	return []batch.RecordHeader{
+		{Key: headerTopic, Value: []byte(from.Topic)},
+		{Key: headerPartition, Value: number(int64(from.Index))},
+		{Key: headerOffset, Value: number(offset)},
+		{Key: headerGroup, Value: []byte(group)},
+		{Key: headerCount, Value: number(int64(deliveries))},
+		{Key: headerMessage, Value: []byte(message)},
+	}
 }
 
 func (j *letterJob) headers(l delivery.Letter) []batch.RecordHeader {
-	number := func(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
-	headers := []batch.RecordHeader{
-		{Key: headerTopic, Value: []byte(j.data.Partition().Topic)},
-		{Key: headerPartition, Value: number(int64(j.p.key.Index))},
-		{Key: headerOffset, Value: number(l.Offset)},
-		{Key: headerGroup, Value: []byte(j.p.key.Group)},
-		{Key: headerCount, Value: number(int64(l.Count))},
-		{Key: headerMessage, Value: []byte(letterMessages[l.Cause])},
-	}
+	headers := LetterHeaders(j.data.Partition(), l.Offset, j.p.key.Group, int(l.Count), letterMessages[l.Cause])
 	if text := j.p.failureOf(l.Offset); text != "" {
 		headers = append(headers, batch.RecordHeader{Key: headerFailure, Value: []byte(text)})
 	}
