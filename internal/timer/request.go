@@ -1,0 +1,177 @@
+package timer
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/oncelog/oncelog/batch"
+)
+
+const (
+	headerAt = "oncelog.at"
+	headerID = "oncelog.timer"
+	never    = "never" // in headerAt, to cancel
+
+	idBytesMax = 256
+)
+
+// RFC 3339 has four digits for the year.
+var (
+	earliest = time.Time{}
+	latest   = time.Date(9999, 12, 31, 23, 59, 59, 999_000_000, time.UTC)
+)
+
+// Schedule returns a copy of headers with a time, and with an id unless that is empty. It leaves out those of an earlier
+// timer.
+func Schedule(headers []batch.RecordHeader, at time.Time, id string) []batch.RecordHeader {
+	list := make([]batch.RecordHeader, 0, len(headers)+2)
+	for _, h := range headers {
+		if h.Key != headerAt && h.Key != headerID {
+			list = append(list, h)
+		}
+	}
+	if at.Before(earliest) {
+		at = earliest
+	} else if at.After(latest) {
+		at = latest
+	}
+	list = append(list, batch.RecordHeader{Key: headerAt, Value: at.UTC().AppendFormat(nil, time.RFC3339Nano)})
+	if id != "" {
+		list = append(list, batch.RecordHeader{Key: headerID, Value: []byte(id)})
+	}
+	return list
+}
+
+// Cancel returns the headers that cancel a timer.
+func Cancel(id string) []batch.RecordHeader {
+	return []batch.RecordHeader{{Key: headerAt, Value: []byte(never)}, {Key: headerID, Value: []byte(id)}}
+}
+
+// request is what the headers of a record ask for.
+type request struct {
+	at      int64  // ms since 1970, rounded up, and never negative
+	id      []byte // nil: none
+	cancels bool
+}
+
+var (
+	errNoTime = errors.New("the record has no header " + headerAt + " with its time")
+	errNoID   = errors.New("the record cancels a timer, but has no header " + headerID + " with its id")
+)
+
+// parseRequest reads the headers of a record. Of several with one key the last counts, as in Kafka's clients.
+func parseRequest(headers batch.Headers) (r request, err error) {
+	var text []byte
+	var hasID bool
+	for key, value := range headers.All() {
+		switch string(key) {
+		case headerAt:
+			text = value
+		case headerID:
+			r.id, hasID = value, true
+		}
+	}
+	if text == nil {
+		return r, errNoTime
+	}
+	if hasID && (len(r.id) == 0 || len(r.id) > idBytesMax) {
+		return r, fmt.Errorf("the header %s has %d bytes, but an id has 1 to %d", headerID, len(r.id), idBytesMax)
+	}
+	text = bytes.Trim(text, " \t\r\n\"") // A serializer for JSON adds the quotes.
+	r.cancels = bytes.EqualFold(text, []byte(never))
+	switch {
+	case r.cancels && !hasID:
+		return r, errNoID
+	case r.cancels:
+		return r, nil
+	}
+	r.at, err = parseTime(text)
+	if err != nil {
+		return r, fmt.Errorf("the header %s is %.64q, which %w; write a time such as 2030-01-02T15:04:05Z, or milliseconds since 1970",
+			headerAt, text, err)
+	}
+	return r, nil
+}
+
+var (
+	errNotTime    = errors.New("is no time")
+	errNoZone     = errors.New("is ambiguous, because it has no time zone")
+	errSeconds    = errors.New("is ambiguous, because so small a number is probably in seconds, or a delay")
+	errAfterYears = errors.New("is after the year 9999, so it is probably in microseconds or nanoseconds")
+)
+
+const (
+	// millisMin is in 1973. As seconds, the numbers below it reach the year 5138.
+	millisMin = 1e11
+	// timeBytesMax leaves room for the name of a zone.
+	timeBytesMax = 100
+)
+
+// parseTime returns the milliseconds since 1970 that a text stands for. It rounds up, so that no timer is early.
+func parseTime(text []byte) (int64, error) {
+	if len(text) > timeBytesMax {
+		return 0, errNotTime
+	}
+	isDate := len(text) >= len(time.DateOnly) && text[4] == '-'
+	if !isDate {
+		return parseMillis(text)
+	}
+	var at time.Time
+	if at.UnmarshalText(text) != nil {
+		var err error
+		if at, err = parseLoosely(string(text)); err != nil {
+			return 0, err
+		}
+	}
+	return max(at.Add(time.Millisecond-1).UnixMilli(), 0), nil
+}
+
+// parseMillis reads a number, which may have a fraction or an exponent.
+func parseMillis(text []byte) (int64, error) {
+	ms, err := strconv.ParseFloat(string(text), 64)
+	// The digits of 2030-01-02 15:04 or 15:04:05 would pass for times in 1976 and 2613.
+	isCompactDate := (len(text) == 12 || len(text) == 14) && bytes.HasPrefix(text, []byte("20")) && !bytes.ContainsRune(text, '.')
+	switch {
+	case err != nil || math.IsNaN(ms) || math.IsInf(ms, 0):
+		return 0, errNotTime
+	case isCompactDate:
+		return 0, errNoZone
+	case ms < millisMin && ms != 0:
+		return 0, errSeconds
+	case ms > float64(latest.UnixMilli()):
+		return 0, errAfterYears
+	}
+	return int64(math.Ceil(ms)), nil
+}
+
+// zoneLayouts are the ways in which RFC 3339, strftime, PostgreSQL, Ruby and Go write a zone. Other names than UTC are
+// ambiguous without an offset.
+var zoneLayouts = []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " UTC", " -0700 MST"}
+
+// parseLoosely reads the relatives of RFC 3339 that programs print by default. The text begins with a date.
+func parseLoosely(text string) (time.Time, error) {
+	date, rest := text[:len(time.DateOnly)], strings.ToUpper(text[len(time.DateOnly):])
+	rest, _, _ = strings.Cut(rest, "[")   // Java adds the name of the zone.
+	rest, _, _ = strings.Cut(rest, " M=") // Go adds its monotonic clock.
+	text = date + "T" + strings.TrimPrefix(strings.TrimPrefix(rest, " "), "T")
+	clocks := []string{"2006-01-02T15:04:05", "2006-01-02T15:04"} // Java leaves out zero seconds.
+	for _, clock := range clocks {
+		for _, zone := range zoneLayouts {
+			if at, err := time.Parse(clock+zone, text); err == nil {
+				return at, nil
+			}
+		}
+	}
+	local, _, _ := strings.Cut(text, " ")
+	for _, layout := range append(clocks, "2006-01-02T") {
+		if _, err := time.Parse(layout, local); err == nil {
+			return time.Time{}, errNoZone
+		}
+	}
+	return time.Time{}, errNotTime
+}

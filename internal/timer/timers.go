@@ -1,0 +1,301 @@
+package timer
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/store/catalog"
+	"github.com/oncelog/oncelog/internal/store/table"
+	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
+)
+
+const (
+	// DefaultPendingMax limits the pending timers unless the options do.
+	DefaultPendingMax = 10_000_000
+	// HeapBytes is about how much memory a pending timer takes under constant replacement.
+	HeapBytes = 80
+
+	// tickMillis is the least time between two ticks, so that timers share their transactions.
+	tickMillis = 10
+	// A transaction fires at most burstMax timers, and no further one after burstBytesMax.
+	burstMax      = 2048
+	burstBytesMax = 4 << 20
+	// keptBytesMax is how large a buffer may stay after a transaction.
+	keptBytesMax = 64 << 10
+)
+
+// Options of New.
+type Options struct {
+	Topic, To  string
+	PendingMax int
+
+	Catalog *catalog.Catalog
+	Create  func(ctx context.Context, topic string, c catalog.TopicConfig) error // unless it exists
+	Now     func() time.Time
+	Logger  *slog.Logger
+	Stats   *Stats
+}
+
+// Worker is the only worker of the pipeline.
+type Worker interface {
+	// Send adds a record to the transaction.
+	Send(topic string, m Message) error
+	// TickAt brings the next tick forward to a time.
+	TickAt(time.Time)
+	// TickAgain repeats the present tick at once, with the same time.
+	TickAgain()
+}
+
+// Timers is the state of one call of RunTimers. Call Prepare, set Worker, call Load, and then the other methods as the
+// handler, Tick and Flush of the pipeline. It is of no use after an error.
+type Timers struct {
+	Options
+	Worker Worker
+
+	input, to, failed target
+	pendingName       string
+
+	table    *table.Changes
+	order    *order
+	pending  int      // the number of timers in the table
+	serial   uint64   // the highest one that a record of the table has
+	position position // that the table has
+	counts   counts   // of the ongoing transaction
+
+	ticked   int64 // the time of the last tick
+	firedAll int64 // the time of the last tick that has left no timer due
+	asked    int64 // the time for which the next tick is requested
+
+	warnedOfLetter, warnedOfLimit time.Time
+
+	// These are the memory for one timer.
+	key, value []byte
+	message    Message
+}
+
+var positionDigest = table.DigestOf([]byte(positionKey))
+
+// New returns the timers of an input. CheckNames must have accepted the topics.
+func New(o Options) *Timers {
+	names := Topics(o.Topic)
+	return &Timers{Options: o, input: target{name: o.Topic}, to: target{name: o.To}, pendingName: names[1], failed: target{name: names[2]},
+		order: newOrder()}
+}
+
+// Group returns the group of the pipeline.
+func (t *Timers) Group() string { return "oncelog.timers." + t.Topic }
+
+// Load opens the table, and puts its timers in order in the same pass. sync waits for the table's ongoing transactions.
+// The caller commits the changes that Load returns with each transaction.
+func (t *Timers) Load(ctx context.Context, tables *table.Registry, sync func(context.Context, *table.Table) error) (*table.Changes, error) {
+	index, err := tables.OpenPrivate(t.pendingName)
+	if err == nil {
+		t.table = table.NewChanges(index, t.Group())
+		err = sync(ctx, index)
+	}
+	if err == nil {
+		err = index.Load(ctx, t.noteStored, t.tidy)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("topic %q: %w", t.pendingName, err)
+	}
+	t.Report()
+	return t.table, nil
+}
+
+// noteStored takes a record of the table, which a later one may replace. A value that is no timer is due at once, and
+// becomes a dead letter.
+func (t *Timers) noteStored(d table.Digest, r *batch.Record) {
+	if d == positionDigest {
+		t.position = decodePosition(r.Value)
+	} else if r.Value != nil {
+		at, serial, _ := decodeHead(r.Value)
+		t.serial = max(t.serial, serial)
+		t.order.push(newEntry(at, serial, d))
+	}
+}
+
+// tidy removes stale entries. It takes the number of timers from the table whenever that has all changes, because others
+// may write to the topic too.
+func (t *Timers) tidy() {
+	if keys, isKnown := t.table.Len(); isKnown {
+		t.pending = keys
+		if t.table.Has(positionDigest) {
+			t.pending--
+		}
+	}
+	t.order.purge(t.pending, t.table.Has)
+}
+
+// Start returns the offset at which the input with an id continues, or false if the table does not know it.
+func (t *Timers) Start(id storage.TopicID, input *log.Log) (offset int64, isKnown bool) {
+	return t.position.keptIn(input), t.position.Version != 0 && t.position.Topic == id
+}
+
+// Accept schedules, replaces or cancels a timer. A record that becomes a dead letter changes no timer.
+func (t *Timers) Accept(ctx context.Context, partition int32, r *batch.Record) error {
+	if partition != 0 {
+		return errors.Join(t.check(), errors.New("it is not in the first partition"))
+	}
+	request, err := parseRequest(r.Headers)
+	if err != nil {
+		return t.refuse(ctx, r, err)
+	}
+	t.key = appendKey(t.key[:0], request.id, t.serial+1)
+	d := table.DigestOf(t.key)
+	isPending := t.table.Has(d)
+	if request.cancels {
+		if !isPending {
+			return nil
+		}
+		return t.remove(d, t.key)
+	}
+	rules, err := t.rules(&t.to)
+	if err != nil {
+		return err
+	}
+	if err := t.refusal(rules, r.Key, sizeOfRecord(r)); err != nil {
+		return t.refuse(ctx, r, err)
+	}
+	if !isPending && t.pending >= t.PendingMax {
+		return t.refuse(ctx, r, fmt.Errorf("%d timers are pending, and the limit is %d; %s", t.pending, t.PendingMax, limitAdvice))
+	}
+	t.serial++
+	t.value = appendValue(t.value[:0], request.at, t.serial, r)
+	if err := t.table.Put(d, t.key, t.value); err != nil { // It refuses only what is too large.
+		return t.refuse(ctx, r, fmt.Errorf("topic %q: %w", t.pendingName, err))
+	}
+	if !isPending {
+		t.pending++
+	}
+	t.order.push(newEntry(request.at, t.serial, d))
+	t.askForTick()
+	return nil
+}
+
+const limitAdvice = "raise TimerOptions.PendingMax or the broker's memory limit, or spread the timers over several inputs"
+
+func (t *Timers) remove(d table.Digest, key []byte) error {
+	t.pending--
+	return t.table.Put(d, key, nil)
+}
+
+// askForTick makes sure that a tick comes for the first timer.
+func (t *Timers) askForTick() {
+	if at := max(t.order.first().at, t.ticked+tickMillis); at < t.asked {
+		t.asked = at
+		t.Worker.TickAt(time.UnixMilli(at))
+	}
+}
+
+// Tick fires the timers up to caughtUp, before which all records of the input are handled.
+func (t *Timers) Tick(ctx context.Context, caughtUp time.Time) error {
+	if err := t.check(); err != nil {
+		return err
+	}
+	now := t.Now()
+	t.ticked = min(caughtUp.UnixMilli(), now.UnixMilli()) // The clock may have been set back since.
+	for n, bytes := 0, 0; t.order.first().at <= t.ticked; n++ {
+		if n == burstMax || bytes >= burstBytesMax {
+			t.Worker.TickAgain()
+			return nil
+		}
+		e := t.order.first()
+		t.order.pop()
+		if err := t.fire(ctx, e, now); err != nil {
+			return err
+		}
+		bytes += len(t.value)
+	}
+	t.firedAll = t.ticked
+	t.asked = none.at
+	t.askForTick()
+	return nil
+}
+
+// fire delivers and deletes the timer of an entry, unless that is stale.
+func (t *Timers) fire(ctx context.Context, e entry, now time.Time) error {
+	key, value, err := t.table.Find(ctx, e.digest(), t.value)
+	if err != nil {
+		return fmt.Errorf("topic %q: %w", t.pendingName, err)
+	}
+	t.value = t.value[:0]
+	if value == nil {
+		return nil
+	}
+	t.value = value
+	_, serial, isTimer := decodeHead(value)
+	if isTimer && serial != e.serial() {
+		return nil
+	}
+	m := &t.message
+	var offset int64
+	if isTimer {
+		offset, isTimer = decodeRecord(m, value)
+	}
+	if isTimer {
+		m.Timestamp = now
+		err = t.deliver(ctx, m, offset)
+	} else {
+		err = t.sendLetter(ctx, t.pendingName, -1, errForeign, len(value), func() Message { return Message{Key: key, Value: value} })
+	}
+	if err != nil {
+		return err
+	}
+	return t.remove(e.digest(), key)
+}
+
+var errForeign = errors.New("this record was among the pending timers, but is none; only the timers may write to their topic")
+
+// deliver sends a record to the destination, whose rules may have changed while it waited.
+func (t *Timers) deliver(ctx context.Context, m *Message, offset int64) error {
+	rules, err := t.rules(&t.to)
+	if err != nil {
+		return err
+	}
+	size := sizeOfMessage(m)
+	if err := t.refusal(rules, m.Key, size); err != nil {
+		return t.sendLetter(ctx, t.Topic, offset, err, size, func() Message {
+			return Message{Key: m.Key, Value: m.Value, Headers: slices.Clone(m.Headers)}
+		})
+	}
+	t.counts.fired++
+	return t.Worker.Send(t.To, *m)
+}
+
+// Flush precedes each commit. It stores the offset up to which the input with an id is handled.
+func (t *Timers) Flush(id storage.TopicID, input *log.Log, offset int64) error {
+	t.tidy()
+	if cap(t.value) > keptBytesMax {
+		t.value = nil
+		t.message = Message{}
+	}
+	epoch := input.EpochFor(offset - 1) // It is -1 once retention has deleted that record.
+	if t.position.Topic == id && t.position.Offset == offset && t.position.Epoch >= epoch {
+		return nil
+	}
+	t.position = position{Version: version, Topic: id, Offset: offset, Epoch: epoch}
+	value, err := binary.Append(t.value[:0], binary.BigEndian, &t.position)
+	if err != nil {
+		return err
+	}
+	return t.table.Put(positionDigest, []byte(positionKey), value)
+}
+
+// Report follows each commit. It updates the metrics, and warns of the limit. A timer that has arrived after its time is due
+// since its arrival.
+func (t *Timers) Report() {
+	t.Stats.note(t.Topic, t.counts, t.pending, max(t.order.first().at, t.firedAll), t.ticked != 0)
+	t.counts = counts{}
+	if t.pending >= t.PendingMax-t.PendingMax/5 && isTimeToWarn(&t.warnedOfLimit) {
+		t.Logger.Warn("the pending timers are near their limit, at which new ones become dead letters; "+limitAdvice,
+			"topic", t.Topic, "pending", t.pending, "limit", t.PendingMax)
+	}
+}

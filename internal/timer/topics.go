@@ -1,0 +1,133 @@
+package timer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/store/catalog"
+	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
+)
+
+// Topics returns the names of an input, its table and its dead letters.
+func Topics(input string) []string { return []string{input, input + ".pending", input + ".failed"} }
+
+// CheckNames returns an error if timers cannot have this input and destination.
+func CheckNames(input, to string) error {
+	if input == "" || to == "" {
+		return errors.New("timers need an input and a destination")
+	}
+	if slices.Contains(Topics(input), to) {
+		return fmt.Errorf("the destination %q is a topic of the timers themselves, so choose another", to)
+	}
+	for _, name := range append(Topics(input), to) {
+		if (topic.Partition{Topic: name}).Internal() {
+			return fmt.Errorf("%w: %s", catalog.ErrInternalTopic, name)
+		}
+		if err := topic.CheckName(name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// target is a topic whose rules are needed for each record.
+type target struct {
+	name string
+	log  *log.Log // of its first partition; nil until the first use
+}
+
+// rules returns the present configuration of a topic.
+func (t *Timers) rules(of *target) (*log.Config, error) {
+	if of.log == nil || hook.Ended(of.log) {
+		first, found := t.Catalog.Nth(of.name, 0)
+		if !found {
+			return nil, fmt.Errorf("%w: there is no topic %q; create it", catalog.ErrUnknownPartition, of.name)
+		}
+		l, err := t.Catalog.Partition(first)
+		if l == nil {
+			return nil, fmt.Errorf("topic %q: %w", of.name, err)
+		}
+		of.log = l
+	}
+	return hook.LiveConfig(of.log), nil
+}
+
+// check returns an error if the topics cannot keep the promises of timers. They can change at any time.
+func (t *Timers) check() error {
+	input, err := t.rules(&t.input)
+	if err != nil {
+		return err
+	}
+	if n := t.Catalog.Total(t.Topic); n > 1 {
+		return fmt.Errorf("%w: the input has %d partitions, but a cancellation must follow its timer in one; "+
+			"delete the topic and create it with one partition, which keeps the pending timers", catalog.ErrInvalidConfig, n)
+	}
+	if input.Compact {
+		return fmt.Errorf("%w: the input is compacted, which would remove timers with equal keys; turn that off (cleanup.policy=delete)",
+			catalog.ErrInvalidConfig)
+	}
+	if c, found := t.Catalog.TopicConfig(t.pendingName); found && c.Cleanup != storage.CleanupCompact {
+		return fmt.Errorf("%w: topic %q has the pending timers, so it must be compacted and have no retention (cleanup.policy=compact)",
+			catalog.ErrInvalidConfig, t.pendingName)
+	}
+	_, err = t.rules(&t.to)
+	return err
+}
+
+const (
+	segmentBytes = 128 << 20
+	// timerBytesMax is the largest batch that a cluster replicates. The destination's limit usually comes first.
+	timerBytesMax = 64 << 20
+	// letterRoom is more than the headers of a dead letter add to a record.
+	letterRoom = 4 << 10
+)
+
+// Prepare checks the input and the destination, and creates the other two topics if they are missing.
+func (t *Timers) Prepare(ctx context.Context) error {
+	if err := t.check(); err != nil {
+		return err
+	}
+	// A load reads the tombstones too, so they go soon. A lookup reads from the last index entry on.
+	return cmp.Or(t.createFailed(ctx), t.create(ctx, t.pendingName, catalog.TopicConfig{Cleanup: storage.CleanupCompact,
+		CompactionLagMax: time.Hour, TombstoneAge: 10 * time.Minute, BatchBytesMax: timerBytesMax, IndexIntervalBytes: 1024}))
+}
+
+func (t *Timers) createFailed(ctx context.Context) error {
+	room := min(hook.LiveConfig(t.input.log).BatchMost()+letterRoom, timerBytesMax)
+	return t.create(ctx, t.failed.name, catalog.TopicConfig{BatchBytesMax: room})
+}
+
+// create creates a topic unless it exists. It is durable if the input or the destination is.
+func (t *Timers) create(ctx context.Context, name string, c catalog.TopicConfig) error {
+	if t.Catalog.Total(name) > 0 { // Each dead letter comes here.
+		return nil
+	}
+	c.SegmentBytes = segmentBytes
+	for _, other := range []string{t.Topic, t.To} {
+		if config, _ := t.Catalog.TopicConfig(other); config.Durability == log.DurabilityFsync {
+			c.Durability = log.DurabilityFsync
+		}
+	}
+	if err := t.Create(ctx, name, c); err != nil {
+		return fmt.Errorf("create topic %q: %w", name, err)
+	}
+	return nil
+}
+
+// refusal returns why a destination with these rules does not take a record, or nil. size is that of its batch.
+func (t *Timers) refusal(c *log.Config, key []byte, size int) error {
+	switch {
+	case size > c.BatchMost():
+		return fmt.Errorf("the record takes %d bytes without compression, but topic %q takes only %d (max.message.bytes)", size, t.To, c.BatchMost())
+	case c.Compact && key == nil:
+		return fmt.Errorf("the record has no key, but topic %q is compacted", t.To)
+	}
+	return nil
+}

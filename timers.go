@@ -1,0 +1,161 @@
+package oncelog
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/store/catalog"
+	"github.com/oncelog/oncelog/internal/timer"
+)
+
+// TimerOptions of RunTimers. Topic and To must be set.
+type TimerOptions struct {
+	// Topic is the input, to which programs send timers. It has one partition, and is not compacted.
+	Topic string
+	// To is the destination, which gets each record at its time.
+	To string
+	// PendingMax is the number of pending timers from which new ones become dead letters; 0: 10 million. Each takes 50 to
+	// 80 bytes of memory, whatever the size of its record.
+	PendingMax int
+}
+
+// At returns the message as a timer. Send it to the input of RunTimers, with any call that sends. The id may be empty, or
+// has at most 256 bytes. A later timer with the same id replaces this one, and CancelTimer cancels it.
+//
+// At sets the headers "oncelog.at" and "oncelog.timer" in a copy of the headers, and removes those of an earlier timer.
+func (m Message) At(at time.Time, id string) Message {
+	m.Headers = timer.Schedule(m.Headers, at, id)
+	return m
+}
+
+// CancelTimer returns the message that cancels the timer with an id. Send it to the input of RunTimers. It does nothing if
+// no such timer is pending.
+func CancelTimer(id string) Message { return Message{Headers: timer.Cancel(id)} }
+
+// RunTimers delivers the timers that are sent to a topic, until ctx ends. Message.At makes a timer. In a cluster, call
+// RunTimers in the function that Node.Lead runs. It promises this:
+//
+//  1. A timer or a cancellation takes effect if and only if its transaction commits.
+//  2. A reader at ReadCommitted gets each record exactly once, under the conditions of RunPipeline. The record keeps its
+//     key, value and headers, and has the timestamp of its delivery.
+//  3. No timer is early by the store's clock. There is no longest delay, and a past time means at once.
+//  4. A cancellation or replacement that was appended before the timer's time always wins, even if it commits later, or
+//     the timers are stopped or behind. A later one may lose, and a later replacement then fires too.
+//  5. Each partition of the destination gets the records in the order of their times, which are rounded up to
+//     milliseconds, and for equal times in the order of the input. A timer that arrives after its time is not ordered.
+//
+// Because of the fourth rule, an ongoing transaction in the input delays all its timers. RunTimers logs that after three
+// seconds, to Options.Logger or else to slog.Default. A clock that is set back delays timers, and one that jumps forward
+// fires all that it passes. No timer fires while a call reads the pending ones at its start.
+//
+// RunTimers creates two topics. TOPIC.pending has the timers, and the position in the input, so the offsets of the group
+// "oncelog.timers.TOPIC" only show the lag. TOPIC.failed gets a dead letter with the reason for a record with a bad time or
+// id, for one that the destination does not take, and for a new timer above PendingMax. Such a record replaces no timer.
+// RunTimers removes nothing from the input, so give that a retention which is longer than any stop of the timers.
+//
+// It returns nil when ctx ends, and txn.ErrProducerFenced after a second call for the input. It returns ErrInvalidOptions,
+// ErrUnknownPartition while the input or the destination is missing, ErrInvalidConfig for an input that is compacted or has
+// several partitions, and the errors of CreateTopic and RunPipeline. No error loses a timer, so call it again after one.
+func (s *Store) RunTimers(ctx context.Context, o TimerOptions) error {
+	if err := timer.CheckNames(o.Topic, o.To); err != nil {
+		return fmt.Errorf("%w: Topic is %q and To is %q: %w", ErrInvalidOptions, o.Topic, o.To, err)
+	}
+	if o.PendingMax < 0 {
+		return fmt.Errorf("%w: PendingMax is %d, want 0 (default) or more", ErrInvalidOptions, o.PendingMax)
+	}
+	end := s.timers.Begin(o.Topic, s.now)
+	err := s.runTimers(ctx, o)
+	end(err)
+	if err != nil {
+		return fmt.Errorf("timers of topic %q: %w", o.Topic, err)
+	}
+	return nil
+}
+
+func (s *Store) runTimers(ctx context.Context, o TimerOptions) error {
+	t := timer.New(timer.Options{
+		Topic: o.Topic, To: o.To, PendingMax: cmp.Or(o.PendingMax, timer.DefaultPendingMax),
+		Catalog: s.catalog, Now: s.now, Logger: s.warnings(), Stats: &s.timers,
+		Create: func(ctx context.Context, name string, c catalog.TopicConfig) error {
+			return s.EnsureTopic(ctx, name, TopicConfig(c))
+		},
+	})
+	if err := t.Prepare(ctx); err != nil { // A call that cannot run must not fence one that is running.
+		return unlessCausedBy(ctx, err)
+	}
+	w := &timerWorker{timers: t}
+	p := &pipeline{store: s, handle: w.accept, caller: ctx, released: make(chan struct{})}
+	p.o = PipelineOptions{Group: t.Group(), Topic: o.Topic, Workers: 1, Flush: w.storePosition,
+		Load: func(ctx context.Context) error { return w.loadTimers(ctx, p.workers[0]) },
+		Tick: func(ctx context.Context, _ int, caughtUp time.Time, _ *Output) error { return t.Tick(ctx, caughtUp) },
+	}
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	watching, stop := context.WithCancel(ctx)
+	defer stop()
+	watcher.Go(func() { s.warnOfDelayedTimers(watching, o.Topic) })
+	return p.run()
+}
+
+// warnOfDelayedTimers logs each transaction that stays ongoing in an input for stableWarnTime, until ctx ends. The worker
+// cannot do that, because it is waiting for that transaction.
+func (s *Store) warnOfDelayedTimers(ctx context.Context, input string) {
+	warned := int64(-1)
+	for wait.Sleep(ctx, tickInterval) == nil {
+		u, isHeld, _ := s.Undecided(TopicPartition{Topic: input}) // The worker gets the error too.
+		if isHeld && u.Offset != warned && s.now().Sub(u.Since) >= stableWarnTime {
+			warned = u.Offset
+			s.warnings().Warn("an ongoing transaction in their input delays the timers; if its program has crashed, a new producer with its id aborts it",
+				"topic", input, "transactional_id", u.TransactionalID)
+		}
+	}
+}
+
+// timerWorker connects timers with the worker of their pipeline.
+type timerWorker struct {
+	timers *timer.Timers
+	worker *pipelineWorker
+}
+
+// loadTimers gives the worker the table of the timers, and moves it to their position in the input.
+func (t *timerWorker) loadTimers(ctx context.Context, w *pipelineWorker) error {
+	t.worker = w
+	t.timers.Worker = t
+	w.onCommit = t.timers.Report
+	changes, err := t.timers.Load(ctx, w.store.tables, w.store.syncTable)
+	if err != nil {
+		return err
+	}
+	w.out.tables.list = append(w.out.tables.list, changes)
+	s := w.reader.sources[0]
+	if offset, isKnown := t.timers.Start(s.topicID, s.log); isKnown && offset != s.view.Position {
+		w.reader.moveTo(s, offset)
+		w.noteMoved(s)
+	}
+	return nil
+}
+
+func (t *timerWorker) accept(ctx context.Context, r *Record, _ *Output) error {
+	return t.timers.Accept(ctx, r.Index, &batch.Record{Offset: r.Offset, Key: r.Key, Value: r.Value, Headers: r.Headers})
+}
+
+func (t *timerWorker) storePosition(context.Context, int, *Output) error {
+	s := t.worker.reader.sources[0]
+	input, err := t.worker.store.readable(s.TopicPartition)
+	if err != nil {
+		return err
+	}
+	return t.timers.Flush(s.topicID, input, s.keptIn(input))
+}
+
+func (t *timerWorker) Send(topic string, m timer.Message) error {
+	return t.worker.out.current().Send(topic, Message(m))
+}
+
+func (t *timerWorker) TickAt(at time.Time) { t.worker.tickAt(at) }
+func (t *timerWorker) TickAgain()          { t.worker.tickAgain() }
