@@ -67,6 +67,10 @@ type Options struct {
 	// the node becomes the leader of a cluster. A topic that exists is left unchanged. If a topic
 	// cannot be created, the broker logs the error.
 	Declared []DeclaredTopic
+	// Timers lists the timers that the broker runs, in a cluster on the leader; see oncelog.Store.RunTimers. It creates a
+	// missing input with one partition, and starts the timers again after an error. A client that may write an input can
+	// thereby write its destination. Limits.StateBytes lowers the default of PendingMax.
+	Timers []oncelog.TimerOptions
 	// KeepTopics refuses to delete topics, as delete.topic.enable=false does in Kafka.
 	KeepTopics bool
 
@@ -163,7 +167,7 @@ func (o Options) Validate() error {
 	case o.IdleMax < 0:
 		return bad("IdleMax is %v, want 0 (10 min) or more", o.IdleMax)
 	}
-	if err := cmp.Or(o.checkCluster(), o.checkKafka(), o.checkDeclared(), o.Quotas.validate()); err != nil {
+	if err := cmp.Or(o.checkCluster(), o.checkKafka(), o.checkDeclared(), o.checkTimers(), o.Quotas.validate()); err != nil {
 		return err
 	}
 	for network, most := range o.ConnectionsOfHosts {

@@ -117,6 +117,9 @@ func (b *Broker) lead(ctx context.Context, store *oncelog.Store) (*role, error) 
 	if err := r.takeOver(ctx); err != nil {
 		return nil, err
 	}
+	for _, o := range r.options.Timers { // No client may create an input first. runTimers tries again, and logs the error.
+		_ = r.createTimerInput(ctx, o.Topic)
+	}
 	r.declare(ctx)
 	r.idsFullAt = store.Transactions().MemoryBytes() + b.options.storedMax()
 	b.begin(ctx, r)
@@ -124,6 +127,9 @@ func (b *Broker) lead(ctx context.Context, store *oncelog.Store) (*role, error) 
 	r.refreshLimits()
 	r.tasks.Go(func() { r.groups.KeepLoaded(r.ending) }) // ends with the role
 	r.tasks.Go(r.watchLevels)                            // likewise
+	for _, o := range r.options.Timers {
+		r.tasks.Go(func() { r.runTimers(o) }) // likewise
+	}
 	return r, nil
 }
 

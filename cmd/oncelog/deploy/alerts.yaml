@@ -63,6 +63,13 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }} for a sync"
           description: "Writes with fsync durability wait for it, and in a cluster all writes wait for the leader's disk. See docs/how-to/troubleshoot.md."
+      - alert: OncelogTimersLate
+        expr: oncelog_timers_delay_seconds > 30
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "Timers of {{ $labels.instance }} are {{ $value | humanizeDuration }} late"
+          description: "An ongoing transaction in their input delays them, they have stopped with an error, or too many are due. The log has the transactional id or the error. See docs/how-to/timers.md."
       - alert: OncelogQueueRecordsLost
         expr: >-
           increase(oncelog_share_records_missed_total[15m]) > 0

@@ -19,6 +19,8 @@ tests:
       - { series: 'oncelog_disk_free_for_records_bytes{instance="below the minimum"}', values: 0x70 }
       - { series: 'oncelog_disk_free_bytes{instance="steady"}', values: 536871912x70 }
       - { series: 'oncelog_disk_free_for_records_bytes{instance="steady"}', values: 1000x70 }
+      - { series: 'oncelog_timers_delay_seconds{instance="stopped"}', values: 0x49 10+60x20 }
+      - { series: 'oncelog_timers_delay_seconds{instance="burst"}', values: 0x59 50 0x10 }
       - { series: 'oncelog_sync_seconds{instance="slow"}', values: 0.002x29 0.3x24 0.002 0.3x15 }
       - { series: 'oncelog_sync_seconds{instance="hiccup"}', values: 0.002x44 5x2 0.002x25 }
       - { series: 'oncelog_oldest_transaction_age_seconds{instance="held"}', values: 0+60x70 }
@@ -68,6 +70,7 @@ tests:
           - { labels: '{alertname="OncelogDiskFillsUp",instance="fills"}', value: 1 }
           - { labels: '{alertname="OncelogDiskFillsUp",instance="near the minimum"}', value: 1 }
           - { labels: '{alertname="OncelogDiskFillsUp",instance="below the minimum"}', value: 1 }
+          - { labels: '{alertname="OncelogTimersLate",instance="stopped"}', value: 1 }
           - { labels: '{alertname="OncelogDiskSlow",instance="slow"}', value: 1 }
           - { labels: '{alertname="OncelogTransactionOpenLong",instance="held"}', value: 1 }
           - { labels: '{alertname="OncelogTransactionPreparedLong",instance="abandoned"}', value: 1 }

@@ -90,6 +90,9 @@ func (c *counters) findings() (l findingList) {
 		"These partitions grow until the cause is fixed.", "partitions"})
 	l.add(m.ErasuresWaiting > 0, finding{levelWarning, "Erasure is waiting for disk space in " + counted(m.ErasuresWaiting, "partition", "partitions"),
 		"Their deleted records stay in a segment until its copy fits. The broker's log shows how much space that needs.", "partitions"})
+	l.add(m.TimerDelay >= holdsLong, finding{levelWarning, "Timers are late by " + ageText(m.TimerDelay),
+		"An ongoing transaction in their input delays them, they have stopped with an error, or too many are due. " +
+			"The broker's log has the transactional id or the error.", "timers"})
 	l.addTier(&m.Tier, c.At, c.Cluster != nil)
 	if c.Cluster != nil {
 		l.addCluster(c.Cluster)

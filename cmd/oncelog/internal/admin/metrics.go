@@ -148,6 +148,11 @@ func (e exposition) store(c *counters) {
 	e.number("oncelog_compaction_freed_bytes_total", counter, "Bytes that the cleaner has freed.", float64(m.CompactionFreedBytes))
 	e.number("oncelog_compactions_stopped", gauge, "Partitions whose last cleaning failed.", float64(m.CompactionsStopped))
 	e.number("oncelog_erasures_waiting", gauge, "Partitions whose deleted records cannot be erased until the disk has more space.", float64(m.ErasuresWaiting))
+	e.number("oncelog_timers_pending", gauge, "Timers that wait for their time. In a cluster, only the leader counts timers.", float64(m.TimersPending))
+	e.number("oncelog_timers_fired_total", counter, "Timers that were delivered.", float64(m.TimersFired))
+	e.number("oncelog_timers_failed_total", counter, "Timers that became dead letters.", float64(m.TimersFailed))
+	e.number("oncelog_timers_delay_seconds", gauge,
+		"How long the oldest due timer has waited. While the timers start or have failed, at least the time for which none could fire.", m.TimerDelay.Seconds())
 	e.number("oncelog_appends_refused", gauge, "1 while all records are refused: the disk is full, or the journal has failed.", oneIf(m.Full || m.JournalErr != nil))
 	if m.FreeBytes >= 0 {
 		e.number("oncelog_disk_free_bytes", gauge, "Free space on the data directory's disk.", float64(m.FreeBytes))

@@ -94,6 +94,9 @@ func (v *frontView) UsedPercent() float64 {
 	return 100 * float64(v.Store.Bytes) / max(float64(v.Store.Bytes)+float64(v.Store.FreeBytes), 1)
 }
 
+// TimerDelay returns how long the oldest due timer has waited.
+func (v *frontView) TimerDelay() string { return ageText(v.Store.TimerDelay) }
+
 // ShownTopics and the methods below return the rows of the tables.
 func (v *frontView) ShownTopics() table[topicState] {
 	return newTable(&v.frame, "topics", v.Topics, rowsFirst)

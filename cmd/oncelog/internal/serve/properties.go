@@ -32,6 +32,7 @@ func (s *serving) effective() []property {
 		{"node.id", s.setNode},
 		{"broker.rack", s.setRack},
 		{"oncelog.topics", s.setTopics},
+		{timersProperty, s.setTimers},
 		{"delete.topic.enable", func(v settings.Value) { o.KeepTopics = v.Choice("true", "false") == "false" }},
 		{"num.partitions", orDefault(number(1, &o.Partitions))},
 		{"auto.create.topics.enable", boolean(&o.AutoCreateTopics)},

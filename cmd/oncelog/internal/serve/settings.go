@@ -204,6 +204,7 @@ func (s *serving) checkTogether(p *settings.Properties) {
 	s.checkTierDir(p.Get(tierProperty))
 	s.checkShares(p)
 	checkAliases(p)
+	check(broker.Options{Declared: o.Declared, Timers: o.Timers}, p.Get(timersProperty))
 	check(broker.Options{VirtualBrokers: o.VirtualBrokers}, p.Get("oncelog.virtual.brokers"))
 	check(broker.Options{RequestBytesMax: o.RequestBytesMax, MemoryMax: o.MemoryMax}, p.Get("socket.request.max.bytes"), p.Get("queued.max.request.bytes"))
 	check(broker.Options{Groups: broker.GroupOptions{SessionMin: g.SessionMin, SessionMax: g.SessionMax}},

@@ -1,0 +1,108 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/timer"
+)
+
+const (
+	// The pause after an error of the timers doubles between these, because each start reads all pending ones.
+	timerPauseMin = 250 * time.Millisecond
+	timerPauseMax = 30 * time.Second
+	// timerBudgetParts says that all pending timers together may take this part of LimitOptions.StateBytes, in addition.
+	timerBudgetParts = 4
+)
+
+// checkTimers returns an ErrInvalidOptions if some timers can never run.
+func (o *Options) checkTimers() error {
+	owners := map[string]int{}
+	for _, t := range o.Timers {
+		for _, name := range timer.Topics(t.Topic) {
+			owners[name]++
+		}
+	}
+	for _, t := range o.Timers {
+		input := o.timerInput(t.Topic)
+		err := timer.CheckNames(t.Topic, t.To)
+		switch {
+		case err != nil:
+		case t.PendingMax < 0:
+			err = fmt.Errorf("PendingMax is %d, want 0 (default) or more", t.PendingMax)
+		case owners[t.Topic] > 1:
+			err = errors.New("other timers have this topic too; give each destination an input of its own")
+		case owners[t.To] > 0:
+			err = errors.New("the destination is a topic of other timers, which would get each record after its time")
+		case input.Partitions > 1 || strings.Contains(input.Configs["cleanup.policy"], "compact"):
+			err = errors.New("the input is declared with several partitions or with compaction, and may have neither")
+		default:
+			err = (&Options{Declared: []DeclaredTopic{input, {Name: t.To}}}).checkDeclared()
+		}
+		if err != nil {
+			return fmt.Errorf("%w: timers from %.100q to %.100q: %w", oncelog.ErrInvalidOptions, t.Topic, t.To, err)
+		}
+	}
+	return nil
+}
+
+// timerInput returns the declaration of an input. The broker's defaults may have several partitions or compaction.
+func (o *Options) timerInput(name string) DeclaredTopic {
+	t := DeclaredTopic{Name: name, Configs: map[string]string{"cleanup.policy": "delete"}}
+	if i := slices.IndexFunc(o.Declared, func(d DeclaredTopic) bool { return d.Name == name }); i >= 0 {
+		maps.Copy(t.Configs, o.Declared[i].Configs)
+		t.Partitions = o.Declared[i].Partitions
+	}
+	t.Partitions = cmp.Or(t.Partitions, 1)
+	return t
+}
+
+// createTimerInput creates an input unless it exists.
+func (r *role) createTimerInput(ctx context.Context, name string) error {
+	if _, found := r.store.TopicConfig(name); found {
+		return nil
+	}
+	input := r.options.timerInput(name)
+	return r.declareOne(ctx, &input)
+}
+
+// runTimers runs timers until the role ends, and starts them again after each error.
+func (r *role) runTimers(o oncelog.TimerOptions) {
+	pause := timerPauseMin
+	for {
+		began := time.Now()
+		err := r.createTimerInput(r.ending, o.Topic)
+		err = errors.Join(err, r.store.RunTimers(r.ending, r.withinBudget(o)))
+		if r.ending.Err() != nil {
+			return
+		}
+		if time.Since(began) > timerPauseMax {
+			pause = timerPauseMin
+		}
+		if !errors.Is(err, oncelog.ErrNotLeader) {
+			r.logger.Error("the timers have stopped, and will start again; none is lost", "topic", o.Topic, "pause", pause, "error", err)
+		}
+		if wait.Sleep(r.ending, pause) != nil {
+			return
+		}
+		pause = min(2*pause, timerPauseMax)
+	}
+}
+
+// withinBudget lowers the default of PendingMax to what fits into the memory of every node.
+func (r *role) withinBudget(o oncelog.TimerOptions) oncelog.TimerOptions {
+	fitting := r.limits().StateBytes / timerBudgetParts / timer.HeapBytes / len(r.options.Timers)
+	if o.PendingMax == 0 && r.limits().StateBytes > 0 && fitting < timer.DefaultPendingMax {
+		o.PendingMax = max(fitting, 1)
+		r.logger.Info("the memory limit lowers the limit of pending timers", "topic", o.Topic, "limit", o.PendingMax)
+	}
+	return o
+}
