@@ -60,12 +60,10 @@ DATABASE_TAGS = $(TAGS) libsqlite3
 BUGS = -overlay '$(CURDIR)/bin/bugs/overlay.json'
 BUG_TESTS = ./internal/cluster/raftlog ./internal/partition/wal/buffer ./internal/cluster/replica ./broker/internal/membership \
 	$(addprefix ./internal/test/,sim txnsim queuesim producersim pipelinesim tiersim clustersim liveness stress kill costs)
-# make test-bugs: a regular expression for the names of its tests.
-PLANTED ?= Planted
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 ##@ More tests
-.PHONY: test-full test-latest test-bugs test-readme test-peers test-sql test-arm64 portable cover
+.PHONY: test-full test-latest test-bugs test-bugs-short test-readme test-peers test-sql test-arm64 portable cover
 
 test-full: ## all tests with all their cases, those of bench/peers, and the short tests of seeded bugs: PKG=packages
 	@GO="$(GO)" ./scripts/test.sh full "$(TAGS)" $(PKG)
@@ -76,7 +74,10 @@ test-latest: ## make test with the newest versions of all dependencies, in a cop
 		$(GO) get -C "$$copy" -u -t $(PKG) && $(MAKE) -C "$$copy" test
 
 test-bugs: bugs ## check that the tests find the seeded bugs, except those that need root or other servers: PKG=packages
-	$(GO) test -vet=off -tags '$(TAGS) plant allcases' $(BUGS) -timeout 0 -run '$(PLANTED)' $(or $(filter-out ./...,$(PKG)),$(BUG_TESTS))
+	$(GO) test -vet=off -tags '$(TAGS) plant allcases' $(BUGS) -timeout 0 -run Planted $(or $(filter-out ./...,$(PKG)),$(BUG_TESTS))
+
+test-bugs-short: bugs ## check that the tests find the seeded bugs of the invariants and of fencing, which takes seconds
+	$(GO) test -vet=off -tags '$(TAGS) plant allcases' $(BUGS) -run 'Planted_(Invariants|MissingLock|Transactions)' ./internal/test/sim ./internal/test/producersim
 
 test-readme: ## run the README's commands unshortened, in a fresh clone of the last commit
 	$(GO) test -count=1 -timeout 0 -v ./internal/test/readme -readme.full

@@ -151,7 +151,7 @@ if [[ $mode == full && $* == ./... ]]; then
 	start test -C bench/peers -vet=off -tags few ./...
 	start test -C bench/raftstore -vet=off -tags "$tags,few" ./...
 fi
-mapfile -t seeded < <(selected ./internal/partition/wal/buffer ./internal/cluster/replica ./internal/test/clustersim ./internal/test/stress)
+mapfile -t seeded < <(selected ./internal/partition/wal/buffer ./internal/cluster/replica ./internal/test/{clustersim,stress,costs})
 if [[ $mode == full && ${#seeded[@]} -gt 0 ]]; then
 	overlay=$("$go" run ./internal/test/bugs bin/bugs)
 	start test -vet=off -count=1 -tags "$tags,plant" -overlay "$overlay" -run Planted "${seeded[@]}"
