@@ -3,7 +3,6 @@ package broker
 import (
 	"testing"
 
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
@@ -80,15 +79,22 @@ func TestCluster_UnconfirmedNodeDescribesNoTopic(t *testing.T) {
 	k.start(node)
 	k.ports[node].deaf.Store(true)
 	k.start(node%3 + 1)
-	client := k.client(kgo.SeedBrokers(k.running[node].Addr()), kgo.RequestRetries(0))
 	ask := func(req kmsg.Request) error {
-		_, err := client.SeedBrokers()[0].Request(t.Context(), req)
+		conn := newPipeline(t, k.running[node]) // The node also closes a connection after a response.
+		defer conn.Close()
+		conn.post(req)
+		_, err := conn.receive(req)
 		return err
 	}
-	until(t, "the node names the brokers", func() bool { return ask(&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}) == nil })
+	until(t, "the node names the brokers", func() bool { return ask(&kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{}}) == nil })
 
-	byID := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{TopicID: id}}}
-	for _, req := range []kmsg.Request{metadataOfTopic("orders"), metadataOfTopic("missed"), &kmsg.MetadataRequest{}, byID, describeOrders()} {
+	byID := &kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{{TopicID: id}}}
+	withoutIDs := metadataOfTopic("orders")
+	withoutIDs.Version = 6
+	for _, req := range []kmsg.Request{
+		metadataOfTopic("orders"), metadataOfTopic("missed"), byID, withoutIDs, describeOrders(),
+		&kmsg.MetadataRequest{Version: 0}, &kmsg.MetadataRequest{Version: 12},
+	} {
 		if ask(req) == nil {
 			t.Errorf("the node answers %+v", req)
 		}
