@@ -41,38 +41,37 @@ func TestNode_StopsInHiddenDirectory(t *testing.T) {
 	})
 }
 
-// The directory is away for a tenth of a second at a time, so that one of the node's checks falls into that.
+// The directory comes back half a second after the node has noticed its absence.
 func TestNode_ServesWhenDirectoryIsBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, l := filepath.Join(t.TempDir(), "data"), &quietListener{closed: make(chan struct{})}
 		node := must(cluster.Open(dir, cluster.Options{Peers: map[int32]string{0: l.Addr().String()}, Listener: l}))
 		defer node.Close(context.Background())
-		lead := func(do func(ctx context.Context, store *oncelog.Store) error) {
-			t.Helper()
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			defer cancel()
-			if err := node.Lead(ctx, do); err != nil {
-				t.Fatal(err)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var terms int64
+		err := node.Lead(ctx, func(ctx context.Context, store *oncelog.Store) error {
+			if terms == 0 {
+				check(store.CreateTopic(ctx, "orders", oncelog.TopicConfig{}))
 			}
-		}
-		lead(func(ctx context.Context, store *oncelog.Store) error {
-			return store.CreateTopic(ctx, "orders", oncelog.TopicConfig{})
-		})
-		const moves = 12
-		for n := range int64(moves) {
-			check(errors.Join(os.Rename(dir, dir+".hidden"), os.Mkdir(dir, 0o755)))
-			time.Sleep(100 * time.Millisecond)
-			check(errors.Join(os.Remove(dir), os.Rename(dir+".hidden", dir)))
-			time.Sleep(5 * time.Second)
-			lead(func(ctx context.Context, store *oncelog.Store) error {
-				producer := must(store.NewProducer(ctx, oncelog.ProducerOptions{}))
-				acks := must(producer.SendAndWait(ctx, "orders", oncelog.Message{Value: []byte("apples")}))
-				if offset := must(acks[0].Wait(ctx)); offset != n {
-					t.Errorf("record %d gets offset %d", n, offset)
-				}
+			producer := must(store.NewProducer(ctx, oncelog.ProducerOptions{}))
+			acks := must(producer.SendAndWait(ctx, "orders", oncelog.Message{Value: []byte("apples")}))
+			if offset := must(acks[0].Wait(ctx)); offset != terms {
+				t.Errorf("record %d gets offset %d", terms, offset)
+			}
+			terms++
+			if terms == 3 {
 				return nil
-			})
+			}
+			check(errors.Join(os.Rename(dir, dir+".hidden"), os.Mkdir(dir, 0o755)))
+			<-ctx.Done()
+			time.AfterFunc(500*time.Millisecond, func() { check(errors.Join(os.Remove(dir), os.Rename(dir+".hidden", dir))) })
+			return ctx.Err()
+		})
+		if err := errors.Join(err, node.Err()); err != nil || terms != 3 {
+			t.Errorf("the node has led %d times: %v", terms, err)
 		}
+		time.Sleep(time.Second) // After a failure, the directory may still be away.
 		check(node.Close(t.Context()))
 	})
 }
