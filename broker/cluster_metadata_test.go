@@ -86,7 +86,9 @@ func TestCluster_UnconfirmedNodeDescribesNoTopic(t *testing.T) {
 		_, err := conn.receive(req)
 		return err
 	}
-	until(t, "the node names the brokers", func() bool { return ask(&kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{}}) == nil })
+	until(t, "the node names the brokers", func() bool {
+		return ask(&kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{}}) == nil
+	})
 
 	byID := &kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{{TopicID: id}}}
 	withoutIDs := metadataOfTopic("orders")
