@@ -122,6 +122,7 @@ func (l *life) beforeOperation(op faultfs.Op) error {
 		}
 		if op.Kind != faultfs.Read && op.Kind != faultfs.Stat {
 			r.step(&r.operationsLeft)
+			r.aimAtTable()
 		}
 	}
 	if l.isDead.Load() {

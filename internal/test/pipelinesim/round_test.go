@@ -48,7 +48,13 @@ type round struct {
 // step counts a file operation or a record.
 func (r *round) step(left *atomic.Int64) {
 	if left.Add(-1) == 0 {
-		r.hasStruck.Store(true)
+		r.strikeOnce()
+	}
+}
+
+// strikeOnce lets the event strike, unless it has already.
+func (r *round) strikeOnce() {
+	if !r.hasStruck.Swap(true) {
 		r.tracef("one of the %s strikes", r.event)
 		r.count(string(r.event), 1)
 		r.strike()
@@ -108,6 +114,8 @@ func (l *life) playRound(e event) {
 	}
 	switch {
 	case e == crashAtEnd:
+	case e == crash && l.workload.beside != nil && l.rng.IntN(2) == 0: // See aimAtTable.
+		r.recordsLeft.Store(60)
 	case l.rng.IntN(2) == 0:
 		r.operationsLeft.Store(1 + l.rng.Int64N(pick[int64](l.history, 10, 40, 150)))
 	default:

@@ -54,14 +54,23 @@ func createTables(ctx context.Context, s *oncelog.Store, t totals.Topics) error 
 	return writeRates(ctx, s, true)
 }
 
-// hasOngoing reports whether a transaction is ongoing in the totals. After a start, a crash has left it.
+// hasOngoing reports whether readers of the totals stop at an ongoing transaction. It takes no lock.
 func hasOngoing(s *oncelog.Store) bool {
 	for i := range int32(2) {
-		if u, isHeld, _ := s.Undecided(oncelog.TopicPartition{Topic: totals.StateTopic, Index: i}); isHeld && u.TransactionalID != "" {
+		l, err := s.Partition(oncelog.TopicPartition{Topic: totals.StateTopic, Index: i})
+		if err == nil && l.Frontiers().LastStable < l.Frontiers().HighWatermark {
 			return true
 		}
 	}
 	return false
+}
+
+// aimAtTable lets a crash strike early if it would leave an ongoing transaction in a table. A worker writes its tables
+// just before its commit, so a random crash rarely does.
+func (r *round) aimAtTable() {
+	if r.event == crash && r.workload.beside != nil && r.recordsLeft.Load() > 0 && hasOngoing(r.store) {
+		r.strikeOnce()
+	}
 }
 
 func rateKey(n int) []byte { return fmt.Append(nil, "rate", n%rateKeys) }
