@@ -27,6 +27,7 @@ const (
 	erasure      = "The erasure that follows overwrites what the journal has had since the last one."
 	sealing      = "The last segment is sealed first, which writes its indexes and the state of its producers."
 	upkeep       = "Maintenance looks at all partitions every few seconds."
+	tableEnds    = "A lookup first looks at the end of each partition of its table."
 	staleOffsets = "A change of topics looks for their offsets in each group."
 )
 
@@ -120,6 +121,15 @@ var operations = []operation{
 			s.count(func() { expect("handled records", run(), 1) })
 		}
 	}},
+
+	{name: "20 calls of Ack.WaitHandled, each with its Send and its commit", run: waitHandled},
+	{name: "OpenTable", needs: needs{touches: allOrders}, run: func(s *site) {
+		if open := tableOfOrders(s); open != nil {
+			s.count(func() { open().Close() })
+		}
+	}},
+	{name: "100 lookups in a table", needs: needs{walks: partitions, noise: searching, why: tableEnds}, run: lookUp},
+	{name: "100 updates of a table in a pipeline", needs: needs{touches: partitions, walks: producers, noise: searching}, run: updateTable},
 
 	{name: "Scan of all records", needs: needs{touches: allOrders}, run: func(s *site) {
 		s.count(func() { expect("records", scan(s.store), s.sample.records) })
@@ -398,24 +408,34 @@ func readBack(s *site) {
 }
 
 // pipeline returns a function that writes a bill for each new order and returns their number, or nil if the release
-// lacks RunPipeline. Such a release also lacks the types of its arguments, so the call uses reflection.
+// lacks RunPipeline.
 func pipeline(s *oncelog.Store) func() int {
+	return pipelineOf(s, orders, nil, func(_ *oncelog.Record, out any) error {
+		return out.(interface {
+			Send(string, oncelog.Message) error
+		}).Send(bills, message)
+	})
+}
+
+// pipelineOf returns a function that handles the new records of a topic and returns their number, or nil if the release
+// lacks RunPipeline. Such a release also lacks the types of its arguments, so the call uses reflection.
+func pipelineOf(s *oncelog.Store, topic string, tables []string, each func(r *oncelog.Record, out any) error) func() int {
 	method := reflect.ValueOf(s).MethodByName("RunPipeline")
 	if !method.IsValid() {
 		return nil
 	}
 	options := reflect.New(method.Type().In(1)).Elem()
 	options.FieldByName("Group").SetString("pipeline")
-	options.FieldByName("Topic").SetString(orders)
+	options.FieldByName("Topic").SetString(topic)
 	options.FieldByName("StopAtEnd").SetBool(true)
+	if tables != nil {
+		options.FieldByName("Tables").Set(reflect.ValueOf(tables))
+	}
 	handled := 0
 	handle := reflect.MakeFunc(method.Type().In(2), func(args []reflect.Value) []reflect.Value {
 		handled++
 		synctest.Wait() // Otherwise the scheduler would decide when a commit ends, and so how many there are.
-		out := args[2].Interface().(interface {
-			Send(string, oncelog.Message) error
-		})
-		err := out.Send(bills, message)
+		err := each(args[1].Interface().(*oncelog.Record), args[2].Interface())
 		return []reflect.Value{reflect.ValueOf(&err).Elem()}
 	})
 	return func() int {
@@ -424,4 +444,89 @@ func pipeline(s *oncelog.Store) func() int {
 		check(err)
 		return handled
 	}
+}
+
+// waitHandled waits for orders that a group then commits, unless the release lacks Ack.WaitHandled.
+func waitHandled(s *site) {
+	type waiter interface {
+		WaitHandled(context.Context, string) error
+	}
+	if _, ok := any(oncelog.Ack{}).(waiter); !ok {
+		return
+	}
+	handled := make(chan error)
+	s.repeat(20, func() {
+		ack := must(s.producer().SendTo(ctx, first, message))
+		go func() { handled <- any(ack).(waiter).WaitHandled(ctx, "billing") }()
+		commit := oncelog.OffsetCommit{Partition: first, Offset: must(ack.Wait(ctx)) + 1}
+		synctest.Wait()
+		check(s.store.Groups().Commit(ctx, "billing", []oncelog.OffsetCommit{commit}, oncelog.CommitOptions{}))
+		check(<-handled)
+	})
+}
+
+// keyedTable has the methods of oncelog.Table, which earlier releases lack.
+type keyedTable interface {
+	Get(context.Context, []byte) ([]byte, error)
+	Close()
+}
+
+// tableOfOrders makes the orders a compacted topic. It returns a function that opens their table, or nil if the release
+// lacks OpenTable.
+func tableOfOrders(s *site) func() keyedTable {
+	method := reflect.ValueOf(s.store).MethodByName("OpenTable")
+	if !method.IsValid() {
+		return nil
+	}
+	// The lag keeps the cleaner away.
+	config := oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, CompactionLagMin: 10_000 * day, IndexIntervalBytes: 1}
+	check(s.store.AlterTopic(ctx, orders, config))
+	return func() keyedTable {
+		results := method.Call([]reflect.Value{reflect.ValueOf(ctx), reflect.ValueOf(orders)})
+		err, _ := results[1].Interface().(error)
+		check(err)
+		return results[0].Interface().(keyedTable)
+	}
+}
+
+func lookUp(s *site) {
+	open := tableOfOrders(s)
+	if open == nil {
+		return
+	}
+	table := open()
+	defer table.Close()
+	s.repeat(100, func() { expect("bytes of the value", len(must(table.Get(ctx, message.Key))), len(value)) })
+}
+
+// updateTable counts a pipeline that reads and writes 100 keys of a table that is open already.
+func updateTable(s *site) {
+	open := tableOfOrders(s)
+	if open == nil {
+		return
+	}
+	defer open().Close()
+	found := 0
+	run := pipelineOf(s.store, "changes", []string{orders}, func(r *oncelog.Record, out any) error {
+		state := out.(interface {
+			Get(string, []byte) ([]byte, error)
+			Put(string, []byte, []byte) error
+		})
+		if must(state.Get(orders, r.Key)) != nil {
+			found++
+		}
+		return state.Put(orders, r.Key, value)
+	})
+	check(s.store.CreateTopic(ctx, "changes", oncelog.TopicConfig{}))
+	sendChanges := func() {
+		for n := range 100 {
+			must(s.producer().Send(ctx, "changes", oncelog.Message{Key: []byte("order-" + strconv.Itoa(n))}))
+		}
+		check(s.producer().Flush(ctx))
+	}
+	sendChanges()
+	run()
+	sendChanges()
+	s.count(func() { run() })
+	expect("keys with a value", found, 100)
 }
