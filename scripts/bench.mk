@@ -61,7 +61,7 @@ model-programs:
 
 bench-programs: ## build what bench-publish runs, in bin/bench; needs Maven and Java
 	$(GO) build -o bin/bench/ ./cmd/oncelog ./cmd/oncelog/internal/publish
-	cd bench/peers && $(GO) build -o ../../bin/bench/ . ./brokers
+	cd bench/peers && $(GO) build -o ../../bin/bench/ . ./brokers ./lookups
 	KAFKA_VERSION=$(firstword $(KAFKA_VERSION)) internal/test/interop/kafka/kafka.sh --classpath >/dev/null
 
 bench-publish: bench-programs ## measure the tables of the benchmark page again, on an idle machine: DIR=dir ONLY=engine,broker MINUTES=30

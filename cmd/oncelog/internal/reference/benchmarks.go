@@ -51,8 +51,12 @@ func (r *Results) hardware() string {
 	return fmt.Sprintf("%s, with flushes of %.2g ms", r.Benchmarks[0].Hardware, stats.Median(flushes))
 }
 
-// Section returns a table with its heading, its method, its notes and its commands.
+// Section returns a table with its heading, its method, its notes and its commands. It returns nothing for a new table,
+// all of whose rows wait for the next run.
 func (r *Results) Section(t *Table) string {
+	if len(t.Rows) == 0 {
+		return ""
+	}
 	p := &page{}
 	p.text("## " + t.Title)
 	p.text(t.Method)

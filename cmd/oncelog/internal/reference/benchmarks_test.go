@@ -38,6 +38,22 @@ func TestPage_RatiosAndCommands(t *testing.T) {
 }
 
 // TestHeadlines_ColumnsOfSeveralRuns checks that each value lands in the bar of its name.
+func TestPage_NewTableWaitsForItsRun(t *testing.T) {
+	r, err := ReadResults([]byte(savedResults))
+	if err != nil {
+		t.Fatal(err)
+	}
+	before := r.Page()
+	r.Tables = append(r.Tables, Table{Title: "New", Benchmark: "a", Method: "z", Next: &Revision{Rows: []Row{{Name: "rate"}}}})
+	if err := r.CheckPublishable(); err != nil || r.Page() != before {
+		t.Errorf("got %v, want the page without the new table:\n%s", err, r.Page())
+	}
+	r.Revise(r.Benchmark("a"))
+	if page := r.Page(); !strings.Contains(page, "## New") {
+		t.Errorf("after the run, the page lacks the new table:\n%s", page)
+	}
+}
+
 func TestHeadlines_ColumnsOfSeveralRuns(t *testing.T) {
 	r, err := ReadResults([]byte(savedResults))
 	if err != nil {

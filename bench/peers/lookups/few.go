@@ -1,0 +1,6 @@
+//go:build few
+
+package main
+
+// heavySides are left out.
+var heavySides []side
