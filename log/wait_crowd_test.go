@@ -17,6 +17,14 @@ import (
 
 // crowdedBed returns a log whose journal takes some time for each sync, and then returns the result of synced.
 func crowdedBed(t *testing.T, synced func() error) *bed {
+	return journalBed(t, func() error {
+		time.Sleep(100 * time.Microsecond)
+		return synced()
+	})
+}
+
+// journalBed returns a log whose journal returns the result of synced for each sync.
+func journalBed(t *testing.T, synced func() error) *bed {
 	b := newDirectBed(t, Config{})
 	fsys := faultfs.New(b.fs, faultfs.Plan{})
 	b.backBy(newRoom(t, fsys, 8<<20, 8<<20, false))
@@ -26,7 +34,6 @@ func crowdedBed(t *testing.T, synced func() error) *bed {
 		if op.Kind != faultfs.Sync || !strings.HasSuffix(op.Name, ".journal") {
 			return nil
 		}
-		time.Sleep(100 * time.Microsecond)
 		return synced()
 	}})
 	return b
@@ -73,6 +80,40 @@ func appendInCrowd(t *testing.T, inSteps bool) {
 			t.Errorf("the log has %d batches, and the waiters were woken in %d steps", got, yields.Load())
 		}
 	})
+}
+
+// TestAppend_CrowdSharesFlushesOnOneProcessor has a disk whose syncs keep the processor, as short system calls do. No
+// writer can then append during a flush, so only the flusher's yielding lets them share one.
+func TestAppend_CrowdSharesFlushesOnOneProcessor(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	const flushes, perFlushMin = 40, 50
+	for _, writers := range []int{250, 300, crowdWriters} {
+		synctest.Test(t, func(t *testing.T) {
+			var syncs, appends atomic.Int64
+			b := journalBed(t, func() error {
+				if syncs.Add(1) == 1 {
+					time.Sleep(100 * time.Microsecond) // All writers begin to wait meanwhile.
+				}
+				return nil
+			})
+			var all sync.WaitGroup
+			for range writers {
+				all.Go(func() {
+					for syncs.Load() < flushes {
+						if _, err := b.l.Append(context.Background(), plain(1, "value"), AppendOptions{}); err != nil {
+							t.Error(err)
+							return
+						}
+						appends.Add(1)
+					}
+				})
+			}
+			all.Wait()
+			if perFlush := appends.Load() / syncs.Load(); perFlush < perFlushMin {
+				t.Errorf("%d writers have %d appends for each flush, want at least %d", writers, perFlush, perFlushMin)
+			}
+		})
+	}
 }
 
 // TestAppend_CrowdWhenJournalFails checks that every wait ends, and that no durable append gets the error.
