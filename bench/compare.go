@@ -125,6 +125,7 @@ func Compare(a, b *Report) (*Comparison, error) {
 	}
 	c := &Comparison{Notes: notes(a, b), Machines: machineChanges(&a.Machine, &b.Machine)}
 	partners := partnersOf(a, b)
+	c.Notes = append(c.Notes, separateDrives(a, b, partners)...)
 	for i, partner := range partners {
 		one := &a.Results[i]
 		if partner < 0 {
@@ -155,6 +156,40 @@ func Compare(a, b *Report) (*Comparison, error) {
 		c.Notes = append(c.Notes, "a reference program changed too, so the machine may have caused the other changes")
 	}
 	return c, nil
+}
+
+// separateDrives removes the partners of the drive's reference if it did other work in each report. It then returns a note.
+func separateDrives(a, b *Report, partners []int) (notes []string) {
+	const note = "the references differ: %q overwrites its files in %c and fills new files in %c, " +
+		"so neither its rates nor oncelog's shares of them can be compared"
+	if a.fillsNewFiles() == b.fillsNewFiles() {
+		return nil
+	}
+	earlier, later := 'A', 'B'
+	if a.fillsNewFiles() {
+		earlier, later = later, earlier
+	}
+	for i, partner := range partners {
+		if partner >= 0 && a.Results[i].Side == rawDriveSide {
+			partners[i] = -1
+			notes = []string{fmt.Sprintf(note, rawDriveSide, earlier, later)}
+		}
+	}
+	return notes
+}
+
+func (r *Report) fillsNewFiles() bool { return r.method >= methodNewFiles }
+
+// isMeasuredOtherwise reports whether a later version of the method can change the engine's figures in a report.
+func (r *Report) isMeasuredOtherwise(later int) bool {
+	const manyWriters = 256 // With fewer, a histogram for each made little difference.
+	if r.method >= later {
+		return false
+	}
+	return r.method < methodWarmMemory || slices.ContainsFunc(r.Results, func(one Result) bool {
+		hadManyHistograms := one.Latency != nil && one.Config.Writers >= manyWriters && r.Profile != ServerProfile
+		return hadManyHistograms || one.Side == rawDriveSide
+	})
 }
 
 // workloadsText names the first workload of a report, and counts the others.
@@ -231,7 +266,7 @@ func notes(a, b *Report) (notes []string) {
 		notes = append(notes, fmt.Sprintf("a flush took %.0f µs in A and %.0f µs in B, which alone can explain a change with fsync durability", x, y))
 	}
 	for i, r := range []*Report{a, b} {
-		if r.method < max(a.method, b.method) {
+		if r.isMeasuredOtherwise(max(a.method, b.method)) {
 			notes = append(notes, fmt.Sprintf("%c was measured with the method of an earlier release, which alone can explain a change of writes", 'A'+i))
 		}
 		if r.Interrupted {

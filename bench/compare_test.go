@@ -279,3 +279,32 @@ func TestCompare_NamesAnEarlierMethod(t *testing.T) {
 		t.Errorf("with the same method: %+v, %v", c, err)
 	}
 }
+
+func TestCompare_NamesDifferentReferences(t *testing.T) {
+	report := func(method int, engine, drive float64) *Report {
+		result := func(side string, rate float64) Result {
+			return Result{Name: "bulk", Side: side, Metric: MetricMBps, Samples: []float64{rate, rate + 1, rate + 2, rate + 3, rate + 4}}
+		}
+		return &Report{method: method, Results: []Result{result("engine", engine), result(rawDriveSide, drive)}}
+	}
+	old, recent := report(methodWarmMemory, 700, 1600), report(methodVersion, 500, 900)
+	for want, pair := range map[string][2]*Report{
+		"overwrites its files in A and fills new files in B": {old, recent},
+		"overwrites its files in B and fills new files in A": {recent, old},
+	} {
+		c, err := Compare(pair[0], pair[1])
+		if err != nil || !strings.Contains(strings.Join(c.Notes, " "), want) {
+			t.Fatalf("got %+v and %v, want the note %q", c, err, want)
+		}
+		if len(c.Differences) != 1 || c.Differences[0].Verdict == Unknown {
+			t.Errorf("got %+v, want only a verdict for the engine, which the other reference does not explain", c.Differences)
+		}
+	}
+	if c, err := Compare(recent, recent); err != nil || len(c.Notes) > 0 || len(c.Differences) != 2 {
+		t.Errorf("with the same reference: %+v, %v", c, err)
+	}
+	old.Results, recent.Results = old.Results[:1], recent.Results[:1]
+	if c, err := Compare(old, recent); err != nil || len(c.Notes) > 0 {
+		t.Errorf("without that reference: %+v, %v", c, err)
+	}
+}

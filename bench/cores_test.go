@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"fmt"
 	"math"
+	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -140,5 +142,32 @@ func TestPage_Cores(t *testing.T) {
 		if !strings.Contains(page.String(), want) {
 			t.Errorf("the page lacks %q", want)
 		}
+	}
+}
+
+func TestPage_NamesNoBottleneckIfNothingIsSaturated(t *testing.T) {
+	r := coreReport()
+	for i := range r.Rows {
+		r.Rows[i].Bottleneck = findBottleneck(1<<i, []usage{{written: 500, flusher: 0.2, processors: 0.3}}, []float64{5000}, 0)
+	}
+	page := string(pageOf(t, &Page{Report: r}))
+	if strings.Contains(page, "the bottleneck is ") || !strings.Contains(page, "in use: drive 10%, flusher 20%, processors 30%") {
+		t.Errorf("got %s", page)
+	}
+}
+
+func TestRawDrive_OverwritesNothing(t *testing.T) {
+	cases.Slow(t)
+	dir := t.TempDir()
+	d := &rawDrive{config: &Config{Bytes: 2 * driveWriters * drivePassBytes}, length: time.Hour, prefix: filepath.Join(dir, "drive")}
+	if err := d.prepare(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	defer d.close()
+	if s, err := d.round(t.Context()); err != nil || s.bytes != d.config.Bytes {
+		t.Errorf("a round has written %d bytes with %v, want it to end when its files have %d", s.bytes, err, d.config.Bytes)
+	}
+	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
+		t.Errorf("the next round finds %v, %v", left, err)
 	}
 }

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"sync"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
@@ -17,6 +18,38 @@ func newHistogram() *hdrhistogram.Histogram {
 // record adds one latency to h.
 func record(h *hdrhistogram.Histogram, latency time.Duration) {
 	_ = h.RecordValue(int64(min(max(latency, 1), latencyMax))) // cannot be out of range
+}
+
+// roundLatencies has the latencies of all workers of a round. A histogram takes 250 KiB, so one for each of a thousand
+// workers would cost the measured loop a third of its rate.
+type roundLatencies struct {
+	mu        sync.Mutex
+	histogram *hdrhistogram.Histogram
+}
+
+// recorder collects the latencies of one worker, so that workers rarely take the lock of their round.
+type recorder struct {
+	round   *roundLatencies
+	n       int // of pending
+	pending [128]time.Duration
+}
+
+func (r *recorder) add(latency time.Duration) {
+	r.pending[r.n] = latency
+	r.n++
+	if r.n == len(r.pending) {
+		r.flush()
+	}
+}
+
+// flush moves the pending latencies to the histogram of the round.
+func (r *recorder) flush() {
+	r.round.mu.Lock()
+	defer r.round.mu.Unlock()
+	for _, latency := range r.pending[:r.n] {
+		record(r.round.histogram, latency)
+	}
+	r.n = 0
 }
 
 // Latency summarises latencies, in microseconds.

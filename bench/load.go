@@ -10,8 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/HdrHistogram/hdrhistogram-go"
-
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/measure/timeline"
 )
@@ -201,13 +199,9 @@ func sumUp(workers []worker) sample {
 			last = w.ended
 		}
 		paused = min(paused, w.paused)
-		if w.latency == nil {
-			continue
-		}
-		if s.latency == nil {
-			s.latency = w.latency
-		} else {
-			s.latency.Merge(w.latency)
+		if w.latency != nil {
+			w.latency.flush()
+			s.latency = w.latency.round.histogram
 		}
 	}
 	s.elapsed = last.Sub(first) - paused
@@ -220,7 +214,7 @@ type worker struct {
 	index    int
 	deadline time.Time
 	bytesMax int64
-	latency  *hdrhistogram.Histogram // nil: the latency of single appends is not measured
+	latency  *recorder // nil: the latency of single appends is not measured
 
 	calls calls
 
@@ -233,14 +227,17 @@ type worker struct {
 	paused       time.Duration // the part of that time that is not measured
 }
 
-// newWorkers returns the workers of a round. Call it before the clock starts: the histograms of a
-// thousand writers take 250 MiB, and allocating them can take longer than a short round.
+// newWorkers returns the workers of a round. Call it before the clock starts.
 func newWorkers(c *Config, timed bool) []worker {
 	workers := make([]worker, c.Writers)
+	var round roundLatencies
+	if timed {
+		round.histogram = newHistogram()
+	}
 	for i := range workers {
 		workers[i] = worker{index: i, bytesMax: c.Bytes / int64(c.Writers), meter: c.meter}
 		if timed {
-			workers[i].latency = newHistogram()
+			workers[i].latency = &recorder{round: &round}
 		}
 	}
 	return workers
@@ -350,7 +347,7 @@ func (w *worker) timedLoop(ctx context.Context) error {
 			return err
 		}
 		latency := time.Since(start)
-		record(w.latency, latency)
+		w.latency.add(latency)
 		w.count(latency)
 	}
 	return nil
@@ -372,7 +369,7 @@ func (w *worker) openLoop(ctx context.Context, start time.Time) error {
 			return err
 		}
 		latency := time.Since(due)
-		record(w.latency, latency)
+		w.latency.add(latency)
 		w.count(latency)
 		isOver := due.Add(latency).After(w.deadline)
 		due = due.Add(interval)

@@ -123,3 +123,21 @@ func TestWhat_RateWithoutExponent(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestSumUp_HasEveryLatencyOfManyWorkers(t *testing.T) {
+	const writers, each = 300, 200
+	workers := newWorkers(&Config{Writers: writers}, true)
+	var all sync.WaitGroup
+	for i := range workers {
+		all.Go(func() {
+			for n := range each {
+				workers[i].latency.add(time.Duration(n+1) * 10)
+			}
+		})
+	}
+	all.Wait()
+	want := Latency{Count: writers * each, P50: 1, P99: 1.98, P999: 2, Max: 2}
+	if got := latencyOf(sumUp(workers).latency); *got != want {
+		t.Errorf("got %+v, want %+v", *got, want)
+	}
+}

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/measure/mainfigure"
 )
 
 // Page is a report as a web page: one file, which needs no other and no network.
@@ -53,7 +55,9 @@ func (p *Page) WriteHTML(w io.Writer) error {
 	view.Charts = chartsOf(all)
 	view.Cores = coreCharts(p.Report)
 	view.OverTime, view.Percentiles = timeCharts(p.Report), percentileCharts(p.Report)
-	if p.Before != nil {
+	if p.Before == nil {
+		view.MainFigures = mainFiguresOf(p.Report.Rows)
+	} else {
 		c, err := Compare(p.Before, p.Report)
 		if err != nil {
 			return err
@@ -69,6 +73,7 @@ type pageView struct {
 	Machine     []fact
 	Busy        bool
 	Others      float64
+	MainFigures []mainFigure
 	Headlines   []headline
 	Sections    []section
 	Series      []chart
@@ -96,6 +101,32 @@ type section struct {
 
 // sectionTitles are by the profile of a report.
 var sectionTitles = map[string]string{"peers": "Compared with other logs", "brokers": "Compared with other brokers"}
+
+// mainFigure is a result with which the page of a suite opens.
+type mainFigure struct {
+	Value, Caption string
+	Notes          []string
+}
+
+// mainFiguresOf returns the main figures that were measured.
+func mainFiguresOf(rows []Row) (all []mainFigure) {
+	for _, f := range mainfigure.All {
+		i := slices.IndexFunc(rows, func(r Row) bool { return r.ID == f.ID && r.Measured != nil })
+		if i < 0 {
+			continue
+		}
+		r := &rows[i]
+		one := mainFigure{Value: r.Metric.Text(*r.Measured), Caption: f.Caption}
+		if rounds := r.MeasuredRange; r.Noisy && rounds != nil {
+			one.Notes = append(one.Notes, fmt.Sprintf("Noisy: %s to %s", r.Metric.Text(rounds.Min), r.Metric.Text(rounds.Max)))
+		}
+		if f.Reference != "" && r.Reference != nil {
+			one.Notes = append(one.Notes, fmt.Sprintf(f.Reference, r.Metric.Text(*r.Reference)))
+		}
+		all = append(all, one)
+	}
+	return all
+}
 
 // headline is a ratio with which a page opens.
 type headline struct{ Times, How, Beside, What, Class string }

@@ -42,8 +42,9 @@ func throughputByCores(rows []*Row) chart {
 			c.addPoint(sideText(row.ReferenceKind), false, corePoint(row, *row.Reference))
 		}
 	}
-	last := rows[len(rows)-1].Bottleneck
-	c.Note = fmt.Sprintf("With %s, %s.", counted(last.Cores, "core"), last)
+	if last := rows[len(rows)-1].Bottleneck; last.Limit != ResourceUnknown {
+		c.Note = fmt.Sprintf("With %s, %s.", counted(last.Cores, "core"), last)
+	}
 	return c
 }
 

@@ -190,3 +190,20 @@ func TestPage_SerialTimeIsNoRate(t *testing.T) {
 		}
 	}
 }
+
+func TestPage_OpensWithMainFigures(t *testing.T) {
+	r := &Report{Rows: []Row{
+		{ID: "P4/64x1", Metric: MetricOps, Measured: new(90_000.0), Noisy: true, MeasuredRange: &Spread{Min: 50_000, Max: 95_000}},
+		{ID: "P6/1KiB", Metric: MetricMBps, Interrupted: true},
+		{ID: "bulk/256KiB", Metric: MetricMBps, Measured: new(741.0), Reference: new(931.0)},
+	}}
+	top, _, _ := strings.Cut(string(pageOf(t, &Page{Report: r})), "<h3>The machine")
+	for _, want := range []string{"<b>741 MB/s</b> large batches", "931 MB/s", "<b>90,000/s</b>", "Noisy: 50,000/s to 95,000/s"} {
+		if !strings.Contains(top, want) {
+			t.Errorf("the top of the page lacks %q", want)
+		}
+	}
+	if n := strings.Count(top, "<b>"); n != 2 {
+		t.Errorf("the page opens with %d figures, want 2", n)
+	}
+}

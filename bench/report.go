@@ -33,7 +33,13 @@ type Report struct {
 }
 
 // methodVersion counts the changes of the method that make figures differ from earlier ones.
-const methodVersion = 1
+const methodVersion = methodNewFiles
+
+// The versions of the method, from 1 on.
+const (
+	methodWarmMemory = iota + 1 // rounds that write begin with warm memory
+	methodNewFiles              // the drive's reference fills new files, and the writers of a round share one histogram
+)
 
 // ServerProfile is the profile of a report on a running broker.
 const ServerProfile = "server"

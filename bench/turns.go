@@ -108,7 +108,7 @@ func (t *turns) work(ctx context.Context, w *worker) error {
 			return err
 		}
 		latency := time.Since(start)
-		record(w.latency, latency)
+		w.latency.add(latency)
 		t.done[w.index]++
 		w.ops, w.bytes = w.ops+1, w.bytes+size
 		w.count(latency)

@@ -25,6 +25,9 @@ func (l *Log) afterMaintenance() {
 // freeRemoved frees the blocks of all removed segments at once, and reports whether there were any. w may be nil.
 func (w *Workers) freeRemoved() bool { return w != nil && w.freer.FreeAll() }
 
+// FreeRemoved frees the blocks of the removed segments of w at once.
+func (held) FreeRemoved(w *Workers) { w.freeRemoved() }
+
 // DeferFreeing returns a file system for the directories of closed logs, which leaves the blocks of their segments to w.
 func (held) DeferFreeing(w *Workers, fsys vfs.FS) vfs.FS {
 	if w.isManual() {

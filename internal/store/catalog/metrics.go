@@ -5,6 +5,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -34,6 +35,9 @@ func (c *Catalog) CheckpointWrites() int64 {
 	defer c.checkpoints.Mu.Unlock()
 	return c.checkpoints.Writes
 }
+
+// FreeRemoved frees the blocks of removed segments now, so that it does not happen during a measurement.
+func (c *Catalog) FreeRemoved() { hook.FreeRemoved(c.workers) }
 
 // JournalStats returns the counts of the commit journal, which are zero if it is not running. On a node of a cluster,
 // the portions that bypass the Raft log count as referred.

@@ -38,6 +38,9 @@ func VerifyTo(f *log.Fetched, pos int) error { return log.Hold(nil, owner.Store(
 // GiveBack frees the space that the logs of w hold without using it, and reports whether there was any.
 func GiveBack(w *log.Workers) bool { return Log(nil).GiveBack(w) }
 
+// FreeRemoved frees the blocks of the removed segments of w at once.
+func FreeRemoved(w *log.Workers) { Log(nil).FreeRemoved(w) }
+
 // Relief returns a function like GiveBack for one operation, which is repeated while the function returns true.
 func Relief(w *log.Workers) func() bool { return Log(nil).Relief(w) }
 

@@ -115,12 +115,13 @@ rounds are repeated, and a main figure gets up to 12 rounds to become steady,
 unless you set --rounds. The 25% do not apply to the lowest and the highest of
 6 rounds, to the two at each end of 9, and so on.
 
-The group bulk compares durable throughput with the drive's own rate.
+The group bulk compares durable throughput with the drive's own rate for new
+files.
 
 The group cores raises GOMAXPROCS step by step, and shows how much of the drive,
 the flusher and the processors is in use. It names the busiest of them as the
-bottleneck if that reaches 80%, and otherwise says that the bottleneck is
-unknown. The quick suite has at most three steps, and only records of 1 KiB.
+bottleneck if that reaches 80%. The quick suite has at most three steps, and
+only records of 1 KiB.
 From eight cores on, this group also measures the journal with its path for many
 cores on and off, and says which to choose.
 

@@ -148,7 +148,10 @@ func showGroup(w io.Writer, p bench.Promise, rows []bench.Row, goals bool) {
 			showRanges(w, row)
 		}
 		if b := row.Bottleneck; b != nil {
-			fmt.Fprintf(w, "    in use: %s\n    %s\n", b.Shares(), b)
+			fmt.Fprintf(w, "    in use: %s\n", b.Shares())
+			if b.Limit != bench.ResourceUnknown {
+				fmt.Fprintf(w, "    %s\n", b)
+			}
 		}
 		if row.Advice != "" {
 			writeWrapped(w, "    ", row.Advice, " ")
