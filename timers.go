@@ -10,7 +10,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/store/catalog"
-	"github.com/oncelog/oncelog/internal/timer"
+	"github.com/oncelog/oncelog/internal/timers"
 )
 
 // TimerOptions of RunTimers. Topic and To must be set.
@@ -29,13 +29,13 @@ type TimerOptions struct {
 //
 // At sets the headers "oncelog.at" and "oncelog.timer" in a copy of the headers, and removes those of an earlier timer.
 func (m Message) At(at time.Time, id string) Message {
-	m.Headers = timer.Schedule(m.Headers, at, id)
+	m.Headers = timers.Schedule(m.Headers, at, id)
 	return m
 }
 
 // CancelTimer returns the message that cancels the timer with an id. Send it to the input of RunTimers. It does nothing if
 // no such timer is pending.
-func CancelTimer(id string) Message { return Message{Headers: timer.Cancel(id)} }
+func CancelTimer(id string) Message { return Message{Headers: timers.Cancel(id)} }
 
 // RunTimers delivers the timers that are sent to a topic, until ctx ends. Message.At makes a timer. In a cluster, call
 // RunTimers in the function that Node.Lead runs. It promises this:
@@ -62,7 +62,7 @@ func CancelTimer(id string) Message { return Message{Headers: timer.Cancel(id)} 
 // ErrUnknownPartition while the input or the destination is missing, ErrInvalidConfig for an input that is compacted or has
 // several partitions, and the errors of CreateTopic and RunPipeline. No error loses a timer, so call it again after one.
 func (s *Store) RunTimers(ctx context.Context, o TimerOptions) error {
-	if err := timer.CheckNames(o.Topic, o.To); err != nil {
+	if err := timers.CheckNames(o.Topic, o.To); err != nil {
 		return fmt.Errorf("%w: Topic is %q and To is %q: %w", ErrInvalidOptions, o.Topic, o.To, err)
 	}
 	if o.PendingMax < 0 {
@@ -78,8 +78,8 @@ func (s *Store) RunTimers(ctx context.Context, o TimerOptions) error {
 }
 
 func (s *Store) runTimers(ctx context.Context, o TimerOptions) error {
-	t := timer.New(timer.Options{
-		Topic: o.Topic, To: o.To, PendingMax: cmp.Or(o.PendingMax, timer.DefaultPendingMax),
+	t := timers.New(timers.Options{
+		Topic: o.Topic, To: o.To, PendingMax: cmp.Or(o.PendingMax, timers.DefaultPendingMax),
 		Catalog: s.catalog, Now: s.now, Logger: s.warnings(), Stats: &s.timers,
 		Create: func(ctx context.Context, name string, c catalog.TopicConfig) error {
 			return s.EnsureTopic(ctx, name, TopicConfig(c))
@@ -118,7 +118,7 @@ func (s *Store) warnOfDelayedTimers(ctx context.Context, input string) {
 
 // timerWorker connects timers with the worker of their pipeline.
 type timerWorker struct {
-	timers *timer.Timers
+	timers *timers.Timers
 	worker *pipelineWorker
 }
 
@@ -153,7 +153,7 @@ func (t *timerWorker) storePosition(context.Context, int, *Output) error {
 	return t.timers.Flush(s.topicID, input, s.keptIn(input))
 }
 
-func (t *timerWorker) Send(topic string, m timer.Message) error {
+func (t *timerWorker) Send(topic string, m timers.Message) error {
 	return t.worker.out.current().Send(topic, Message(m))
 }
 

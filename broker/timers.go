@@ -12,7 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/basics/wait"
-	"github.com/oncelog/oncelog/internal/timer"
+	"github.com/oncelog/oncelog/internal/timers"
 )
 
 const (
@@ -27,13 +27,13 @@ const (
 func (o *Options) checkTimers() error {
 	owners := map[string]int{}
 	for _, t := range o.Timers {
-		for _, name := range timer.Topics(t.Topic) {
+		for _, name := range timers.Topics(t.Topic) {
 			owners[name]++
 		}
 	}
 	for _, t := range o.Timers {
 		input := o.timerInput(t.Topic)
-		err := timer.CheckNames(t.Topic, t.To)
+		err := timers.CheckNames(t.Topic, t.To)
 		switch {
 		case err != nil:
 		case t.PendingMax < 0:
@@ -99,8 +99,8 @@ func (r *role) runTimers(o oncelog.TimerOptions) {
 
 // withinBudget lowers the default of PendingMax to what fits into the memory of every node.
 func (r *role) withinBudget(o oncelog.TimerOptions) oncelog.TimerOptions {
-	fitting := r.limits().StateBytes / timerBudgetParts / timer.HeapBytes / len(r.options.Timers)
-	if o.PendingMax == 0 && r.limits().StateBytes > 0 && fitting < timer.DefaultPendingMax {
+	fitting := r.limits().StateBytes / timerBudgetParts / timers.HeapBytes / len(r.options.Timers)
+	if o.PendingMax == 0 && r.limits().StateBytes > 0 && fitting < timers.DefaultPendingMax {
 		o.PendingMax = max(fitting, 1)
 		r.logger.Info("the memory limit lowers the limit of pending timers", "topic", o.Topic, "limit", o.PendingMax)
 	}

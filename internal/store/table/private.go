@@ -43,6 +43,22 @@ func (w *Changes) Has(d Digest) bool {
 	return len(w.index.find(few[:0], d)) > 0
 }
 
+// IsChanged reports whether Has knows the answer for a digest without the index.
+func (w *Changes) IsChanged(d Digest) bool { return w.byKey[d] != nil }
+
+// CountIndexed returns how many of some digests the index has, whatever the changes say. It is faster than that many calls
+// of Has, because its cache misses overlap.
+func (w *Changes) CountIndexed(digests []Digest) (n int) {
+	for _, d := range digests {
+		w.touched += w.index.touch(d)
+	}
+	var few [2]place
+	for _, d := range digests {
+		n += min(len(w.index.find(few[:0], d)), 1)
+	}
+	return n
+}
+
 // Len returns the number of keys, or false while the index lacks some changes.
 func (w *Changes) Len() (keys int, isKnown bool) { return w.index.count, len(w.byKey) == 0 }
 

@@ -20,7 +20,7 @@ var layers = []layer{
 	{"Parts of a partition", []string{"internal/partition"}},
 	{"Partition", []string{"log"}},
 	{"Parts of a store", []string{"internal/store"}},
-	{"Services of a store", []string{"internal/tier", "internal/share", "internal/timer", "internal/fsck", "txn"}},
+	{"Services of a store", []string{"internal/tier", "internal/share", "internal/timers", "internal/fsck", "txn"}},
 	{"Library", []string{"", "txn/sqltx", "txn/examples"}},
 	{"Cluster", []string{"internal/cluster", "cluster"}},
 	{"Broker", []string{"broker"}},
@@ -66,7 +66,7 @@ var prohibitions = []prohibition{
 	},
 	{
 		from:   []string{"broker/examples", "cluster/examples", "txn/examples", "txn/sqltx"},
-		to:     []string{"internal/basics", "internal/vfs", "internal/partition", "internal/store", "internal/tier", "internal/share", "internal/timer", "internal/fsck", "internal/cluster"},
+		to:     []string{"internal/basics", "internal/vfs", "internal/partition", "internal/store", "internal/tier", "internal/share", "internal/timers", "internal/fsck", "internal/cluster"},
 		reason: "it shows what a program can do with the public API",
 	},
 	{

@@ -1,4 +1,4 @@
-package timer
+package timers
 
 import (
 	"bytes"
@@ -82,7 +82,7 @@ func parseRequest(headers batch.Headers) (r request, err error) {
 	if hasID && (len(r.id) == 0 || len(r.id) > idBytesMax) {
 		return r, fmt.Errorf("the header %s has %d bytes, but an id has 1 to %d", headerID, len(r.id), idBytesMax)
 	}
-	text = bytes.Trim(text, " \t\r\n\"") // A serializer for JSON adds the quotes.
+	text = bytes.Trim(bytes.TrimSpace(text), `"`) // A serializer for JSON adds the quotes.
 	r.cancels = bytes.EqualFold(text, []byte(never))
 	switch {
 	case r.cancels && !hasID:

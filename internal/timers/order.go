@@ -1,4 +1,4 @@
-package timer
+package timers
 
 import (
 	"math"
@@ -23,6 +23,7 @@ func newEntry(at int64, serial uint64, d table.Digest) entry {
 
 func (e entry) serial() uint64       { return e.rank >> 16 }
 func (e entry) digest() table.Digest { return table.Digest{High: e.high, Low: uint16(e.rank)} }
+func (e entry) heap() int            { return int(e.high % heaps) }
 func (e entry) before(f entry) bool  { return e.at < f.at || (e.at == f.at && e.rank < f.rank) }
 
 // order has the entries by their times and serials, in 24 bytes each and without pointers.
@@ -30,13 +31,15 @@ func (e entry) before(f entry) bool  { return e.at < f.at || (e.at == f.at && e.
 // Finding the entry of a replaced timer would need a second index, so it stays until its time or a purge. The entries are
 // spread over small heaps by their digests, so that no growth or purge takes long or needs much memory.
 type order struct {
-	heaps  [256][]entry
-	firsts [256]entry // of each heap, or none
-	next   int        // the heap with the first entry of all
+	heaps [heaps][]entry
+	// firsts is a binary tree with its root at 1. Its leaves have the first entry of each heap, or none, and each other node
+	// has the earlier of its children.
+	firsts [2 * heaps]entry
 	count  int
 }
 
 const (
+	heaps = 256
 	// arity is the number of children in a heap. With four, a heap has half the levels, and so half the cache misses.
 	arity = 4
 	// staleMin is the number of stale entries below which a purge is not worth its time.
@@ -52,31 +55,30 @@ func newOrder() *order {
 }
 
 // first returns the earliest entry, or none.
-func (o *order) first() entry { return o.firsts[o.next] }
+func (o *order) first() entry { return o.firsts[1] }
 
 func (o *order) push(e entry) {
-	nth := int(e.high >> 56)
-	h := append(o.heaps[nth], e)
+	h := append(o.heaps[e.heap()], e)
 	i := len(h) - 1
 	for ; i > 0 && e.before(h[(i-1)/arity]); i = (i - 1) / arity {
 		h[i] = h[(i-1)/arity]
 	}
 	h[i] = e
-	if e.before(o.first()) {
-		o.next = nth
-	}
-	o.heaps[nth] = h
-	o.firsts[nth] = h[0]
+	o.heaps[e.heap()] = h
 	o.count++
+	if i == 0 {
+		o.setFirst(e.heap(), e)
+	}
 }
 
 // pop removes the first entry.
 func (o *order) pop() {
-	h := o.heaps[o.next]
+	nth := o.first().heap()
+	h := o.heaps[nth]
 	last := len(h) - 1
 	h[0] = h[last]
 	sink(h[:last], 0)
-	o.shorten(o.next, h[:last])
+	o.shorten(nth, h[:last])
 }
 
 // shorten replaces a heap with a part of it.
@@ -86,15 +88,18 @@ func (o *order) shorten(nth int, h []entry) {
 	}
 	o.count -= len(o.heaps[nth]) - len(h)
 	o.heaps[nth] = h
-	o.firsts[nth] = none
-	if len(h) > 0 {
-		o.firsts[nth] = h[0]
+	if len(h) == 0 {
+		o.setFirst(nth, none)
+	} else {
+		o.setFirst(nth, h[0])
 	}
-	first := none
-	for i := range o.firsts {
-		if e := &o.firsts[i]; e.at <= first.at && e.before(first) {
-			first = *e
-			o.next = i
+}
+
+func (o *order) setFirst(nth int, e entry) {
+	for i := heaps + nth; i > 0; i /= 2 {
+		o.firsts[i] = e
+		if sibling := o.firsts[i^1]; sibling.before(e) {
+			e = sibling
 		}
 	}
 }

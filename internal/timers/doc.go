@@ -1,4 +1,4 @@
-// Package timer keeps records until their time, and then sends them to a destination. It is the state and the handler of
+// Package timers keeps records until their time, and then sends them to a destination. It is the state and the handler of
 // the pipeline that Store.RunTimers runs.
 //
 // A timer is a record in an input topic, with its time in a header. [Timers.Accept] puts it into the table TOPIC.pending,
@@ -26,4 +26,4 @@
 // value in the table that is no timer.
 //
 // Only [Stats] is safe for concurrent use. The package has no goroutine.
-package timer
+package timers

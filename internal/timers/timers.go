@@ -1,4 +1,4 @@
-package timer
+package timers
 
 import (
 	"context"
@@ -64,10 +64,12 @@ type Timers struct {
 
 	table    *table.Changes
 	order    *order
-	pending  int      // the number of timers in the table
 	serial   uint64   // the highest one that a record of the table has
 	position position // that the table has
 	counts   counts   // of the ongoing transaction
+
+	pending    int            // the number of timers in the table; see settleCount
+	assumedNew []table.Digest // that pending counts, and that the index may have too
 
 	ticked   int64 // the time of the last tick
 	firedAll int64 // the time of the last tick that has left no timer due
@@ -150,9 +152,8 @@ func (t *Timers) Accept(ctx context.Context, partition int32, r *batch.Record) e
 	}
 	t.key = appendKey(t.key[:0], request.id, t.serial+1)
 	d := table.DigestOf(t.key)
-	isPending := t.table.Has(d)
 	if request.cancels {
-		if !isPending {
+		if !t.table.Has(d) {
 			return nil
 		}
 		return t.remove(d, t.key)
@@ -164,7 +165,12 @@ func (t *Timers) Accept(ctx context.Context, partition int32, r *batch.Record) e
 	if err := t.refusal(rules, r.Key, sizeOfRecord(r)); err != nil {
 		return t.refuse(ctx, r, err)
 	}
-	if !isPending && t.pending >= t.PendingMax {
+	if t.pending >= t.PendingMax {
+		t.settleCount()
+	}
+	isAssumed := t.pending < t.PendingMax && !t.table.IsChanged(d)
+	isNew := isAssumed || !t.table.Has(d)
+	if isNew && t.pending >= t.PendingMax {
 		return t.refuse(ctx, r, fmt.Errorf("%d timers are pending, and the limit is %d; %s", t.pending, t.PendingMax, limitAdvice))
 	}
 	t.serial++
@@ -172,7 +178,10 @@ func (t *Timers) Accept(ctx context.Context, partition int32, r *batch.Record) e
 	if err := t.table.Put(d, t.key, t.value); err != nil { // It refuses only what is too large.
 		return t.refuse(ctx, r, fmt.Errorf("topic %q: %w", t.pendingName, err))
 	}
-	if !isPending {
+	if isAssumed {
+		t.assumedNew = append(t.assumedNew, d)
+	}
+	if isNew {
 		t.pending++
 	}
 	t.order.push(newEntry(request.at, t.serial, d))
@@ -181,6 +190,13 @@ func (t *Timers) Accept(ctx context.Context, partition int32, r *batch.Record) e
 }
 
 const limitAdvice = "raise TimerOptions.PendingMax or the broker's memory limit, or spread the timers over several inputs"
+
+// settleCount corrects the number of pending timers for the replacements that Accept has assumed to be new. A look at the
+// index for each record on its own would wait for a cache miss, which costs a tenth of the rate.
+func (t *Timers) settleCount() {
+	t.pending -= t.table.CountIndexed(t.assumedNew)
+	t.assumedNew = t.assumedNew[:0]
+}
 
 func (t *Timers) remove(d table.Digest, key []byte) error {
 	t.pending--
@@ -272,6 +288,7 @@ func (t *Timers) deliver(ctx context.Context, m *Message, offset int64) error {
 
 // Flush precedes each commit. It stores the offset up to which the input with an id is handled.
 func (t *Timers) Flush(id storage.TopicID, input *log.Log, offset int64) error {
+	t.settleCount()
 	t.tidy()
 	if cap(t.value) > keptBytesMax {
 		t.value = nil
