@@ -26,6 +26,7 @@ simulators=(
 	"./internal/test/queuesim -queuesim.duration=PART $paths"
 	"./internal/test/producersim -producersim.duration=PART"
 	"./internal/test/pipelinesim -pipelinesim.duration=PART"
+	"./internal/test/schedulesim -schedulesim.duration=PART"
 	"./internal/test/tiersim -tiersim.duration=PART"
 	"./internal/test/clustersim -clustersim.duration=PART -clustersim.stories=$((1 + seconds / 240)) -overlap=${OVERLAP:-0}"
 	"./internal/cluster/replica -run Histories -seed=${SEED:-$(date +%s)} -seeds=$((20 + seconds / 4))"
