@@ -97,6 +97,9 @@ var ways = []way{
 	},
 	{name: "compaction of an aborted record", write: writeAborted, remove: func(r *run) { r.alter(compactedSoon) }},
 
+	{name: "cancelled timer", write: writeTimer, remove: func(r *run) { r.removeTimer(oncelog.CancelTimer("id")) }, shows: showsTimer},
+	{name: "replaced timer", write: writeTimer, remove: func(r *run) { r.removeTimer(inAnHour("newer")) }, shows: showsTimer},
+
 	{name: "Output.Put of a newer value", topic: compactedSoon, write: writeToTable, remove: func(r *run) { r.change([]byte("newer")) }},
 	{name: "Output.Put of nil", topic: compactedSoon, write: writeToTable, remove: func(r *run) { r.change(nil) }},
 }
