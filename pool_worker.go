@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/invariant"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 )
 
@@ -305,6 +306,7 @@ func (w *poolWorker) check() {
 
 // endAttempt ends an attempt whose handler still runs. The caller holds mu.
 func (w *poolWorker) endAttempt(a attempt, cause error) {
+	invariant.Held(&w.mu)
 	failure := w.failureOf(a, cause)
 	blameless := w.isBlameless(&a.job.pool, failure)
 	a.cancel()

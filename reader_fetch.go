@@ -452,7 +452,8 @@ func (r *Reader) addSource(s *source) {
 	r.byName[s.TopicPartition] = s
 }
 
-// followTopic adopts or reports the partitions that the reader's topic has gained. The caller holds the guard.
+// followTopic adopts or reports the partitions that the reader's topic has gained. The caller holds the guard, or is
+// the worker of a pipeline, which has its reader for itself.
 func (r *Reader) followTopic(ctx context.Context) error {
 	view := r.view()
 	layout := view.catalog.LayoutChanged() // It is read first, so that no later change is missed.

@@ -100,10 +100,12 @@ func (h *handle) logDecision(ctx context.Context, l *log.Log, d *decision) (posi
 
 // logInOrder publishes the record of a decision, after the data that it commits.
 func (h *handle) logInOrder(ctx context.Context, l *log.Log, d *decision) (position, error) {
+	data := h.c.stageOf(h.n, &d.found)
 	if d.target.State == PrepareCommit {
 		if err := h.c.orderPartitions(ctx, h.n, &d.found, d.durable); err != nil {
 			return position{}, fmt.Errorf("%w: order the data before its commit: %w", ErrUnavailable, err)
 		}
 	}
+	data.assertBeforeDecision(d)
 	return h.write(ctx, l, &d.target, &d.found, d.durable)
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/invariant"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/hook"
@@ -73,7 +74,9 @@ func (c *Coordinator) complete(ctx context.Context, k *completion, wait bool) (d
 	if c.o.Manual || ctx.Done() == nil || c.background.Err() != nil {
 		ctx = c.background
 	}
+	decision := c.stageOf(k.n, &k.left)
 	if c.orderDecision(ctx, k) == nil {
+		decision.assertBeforeMarkers(k)
 		busy = c.markAll(k, wait)
 		done = len(k.left.names) == 0 && c.logCompletion(ctx, k)
 	}
@@ -159,7 +162,11 @@ func (c *Coordinator) mark(k *completion, i int, m *batch.Marker, wait bool) (po
 		return position{}, err
 	}
 	if !k.again && k.t.firsts == nil && l.Failed() == nil { // A failed log may need no marker.
+		isPlain := !invariant.Enabled || k.needsPlainMarker(i, l, m)
 		end, err := hook.EndOwnTransaction(c.background, l, k.marker, m, k.t.raised(), !wait)
+		if !isPlain && err == nil {
+			invariant.Check(false, "%s has taken the common marker of %q, but needs another one", k.left.names[i], k.id)
+		}
 		if err == nil || !errors.Is(err, producerstate.ErrNotOwnTxn) {
 			return position{l, end}, err
 		}

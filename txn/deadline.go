@@ -75,6 +75,7 @@ func (d *deadlines) wait(from int64) time.Duration {
 // schedule adds the deadline of an ongoing transaction. The caller must hold the lock of
 // the shard.
 func (c *Coordinator) schedule(e *entry) {
+	c.assertLocked(e.id)
 	if e.t.State != Ongoing || e.t.TimeoutMs == noTimeout || c.o.ReadOnly {
 		return
 	}

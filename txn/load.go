@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/invariant"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -168,6 +169,9 @@ func (c *Coordinator) install(found *table) {
 // transactions. After a write with an unknown outcome, the content of the reopened log
 // decides.
 func (c *Coordinator) reload(ctx context.Context, n int) error {
+	if invariant.Enabled && c.states[n].log.Load() != nil {
+		c.states[n].isReread.Store(true)
+	}
 	read, err := c.readAgain(ctx, n)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrUnavailable, err)

@@ -41,6 +41,7 @@ func (in inside) Handle(id string) *handle { return new(in.c.resolve(id)) }
 
 // entryLocked returns the entry of the id, or nil if it has none. The caller must hold the lock of the shard.
 func (h *handle) entryLocked() *entry {
+	invariant.Held(&h.shard.mu)
 	if h.entry == nil || h.entry.isForgotten {
 		h.entry = h.shard.entries[h.id]
 	}

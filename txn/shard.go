@@ -31,6 +31,7 @@ type shard struct {
 
 // add adds the entry of an id that has none. The caller must hold the lock.
 func (s *shard) add(e *entry) {
+	invariant.Held(&s.mu)
 	s.dropSummary(e.id)
 	s.entries[e.id] = e
 	s.count(e.id, 1)
@@ -38,6 +39,7 @@ func (s *shard) add(e *entry) {
 
 // forget removes an entry. The caller must hold the lock.
 func (s *shard) forget(e *entry) {
+	invariant.Held(&s.mu)
 	if e.t.State.decided() {
 		e.t.State = Dead // wakes the goroutines that wait for its completion
 		e.settle()

@@ -1,6 +1,9 @@
 package txn
 
-import "github.com/oncelog/oncelog/batch"
+import (
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/invariant"
+)
 
 // summary is what a read-only coordinator keeps of an id whose last transaction has ended. It
 // has the fields of a Description in a seventh of the memory of an entry.
@@ -50,6 +53,7 @@ func (s *shard) installSummaries(found map[string]*summary) {
 
 // dropSummary removes the summary of an id, if there is one. The caller must hold the lock.
 func (s *shard) dropSummary(id string) {
+	invariant.Held(&s.mu)
 	if s.summaries[id] != nil {
 		delete(s.summaries, id)
 		s.count(id, -1)

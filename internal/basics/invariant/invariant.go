@@ -27,3 +27,19 @@ func Held(mu *sync.Mutex) {
 		Check(false, "a function was called without the lock that it needs")
 	}
 }
+
+// HeldForReading is Held for a lock that the caller must hold for reading or for writing.
+func HeldForReading(mu *sync.RWMutex) {
+	if Enabled && mu.TryLock() {
+		mu.Unlock()
+		Check(false, "a function was called without the lock that it needs")
+	}
+}
+
+// HeldForWriting is Held for a lock that the caller must hold for writing.
+func HeldForWriting(mu *sync.RWMutex) {
+	if Enabled && mu.TryRLock() {
+		mu.RUnlock()
+		Check(false, "a function was called without the lock that it needs for writing")
+	}
+}

@@ -3,6 +3,8 @@ package wait
 import (
 	"context"
 	"sync/atomic"
+
+	"github.com/oncelog/oncelog/internal/basics/invariant"
 )
 
 // spins is how often a caller looks at a lock before it sleeps. That takes about as long as an append.
@@ -49,5 +51,12 @@ func (t *Turn) TryLock() bool { return !t.held.Swap(true) }
 func (t *Turn) Unlock() {
 	if t.held.Store(false); t.waiters.Load() > 0 {
 		Notify(t.freed)
+	}
+}
+
+// AssertHeld panics if the turn is free. Without the build tag "invariants" it does nothing.
+func (t *Turn) AssertHeld() {
+	if invariant.Enabled && !t.held.Load() {
+		invariant.Check(false, "a function was called without the turn that it needs")
 	}
 }

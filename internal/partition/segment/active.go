@@ -301,6 +301,13 @@ func (s *Segment) IndexAborted(t index.AbortedTxn) error {
 	return s.active.txns.Append(t)
 }
 
+// LastAborted returns the last transaction that IndexAborted has added. Only the writer may call it.
+func (s *Segment) LastAborted() (index.AbortedTxn, bool) {
+	s.timesMu.Lock()
+	defer s.timesMu.Unlock()
+	return s.active.txns.Last()
+}
+
 // Publish makes n more written and indexed bytes visible to readers. Only the writer may call it.
 func (s *Segment) Publish(n int64) { s.size.Add(n) }
 

@@ -38,3 +38,11 @@ func TestPlanted_Transactions(t *testing.T) {
 		}}
 	})
 }
+
+func TestPlanted_Invariants(t *testing.T) {
+	seed := uint64(txnRemainder)
+	runner.FindBrokenRule(t, plant.AnyTransactionEnded, "but needs another one", rig.Search{Histories: 2000, Seed: func() uint64 {
+		seed += onceShare
+		return seed
+	}})
+}

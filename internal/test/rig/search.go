@@ -37,3 +37,17 @@ func (r *Runner[C]) FindBugs(t *testing.T, bugs []plant.Bug, search func(*testin
 		})
 	}
 }
+
+// FindBrokenRule checks that an assertion whose text contains rule fails with a seeded bug, within some histories.
+func (r *Runner[C]) FindBrokenRule(t *testing.T, bug plant.Bug, rule string, s Search) {
+	plant.SetChecked(bug)
+	defer plant.Set(plant.None)
+	n := uint64(0)
+	_, found := r.RunAll(func() (uint64, bool) {
+		n++
+		return s.Seed(), n <= s.Histories
+	}, rule)
+	if found == nil {
+		t.Errorf("with the bug %q, no assertion says %q in %d histories", bug, rule, s.Histories)
+	}
+}

@@ -38,3 +38,9 @@ func TestPlanted(t *testing.T) {
 		}}
 	})
 }
+
+func TestPlanted_Invariants(t *testing.T) {
+	search := rig.Search{Histories: 1000, Seed: rand.New(rand.NewPCG(3, 5)).Uint64}
+	runner.FindBrokenRule(t, plant.DataUnsafe, "is decided before its data", search)
+	runner.FindBrokenRule(t, plant.DecisionUnsafe, "before its decision is ordered", search)
+}
