@@ -157,6 +157,8 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 	"Store.Close":            func(ctx context.Context, b *hungBed) { _ = b.store.Close(ctx) },
 	"Store.CreateTopic":      func(ctx context.Context, b *hungBed) { _ = b.store.CreateTopic(ctx, "b", oncelog.TopicConfig{}) },
 	"Store.DeleteTopic":      func(ctx context.Context, b *hungBed) { _ = b.store.DeleteTopic(ctx, "a") },
+	"Store.EnsureTopic":      func(ctx context.Context, b *hungBed) { _ = b.store.EnsureTopic(ctx, "b", oncelog.TopicConfig{}) },
+	"Store.LoadOnceIDs":      func(ctx context.Context, b *hungBed) { _ = b.store.LoadOnceIDs(ctx, "a") },
 	"Store.Fetch": func(ctx context.Context, b *hungBed) {
 		_, _ = b.store.Fetch(ctx, []oncelog.FetchRequest{{TopicPartition: b.at, Offset: b.next}}, oncelog.FetchOptions{BytesMin: 1, WaitMax: time.Hour})
 	},
