@@ -48,6 +48,7 @@ func (r *Runner[C]) FindBrokenRule(t *testing.T, bug plant.Bug, rule string, s S
 		return s.Seed(), n <= s.Histories
 	}, rule)
 	if found == nil {
-		t.Errorf("with the bug %q, no assertion says %q in %d histories", bug, rule, s.Histories)
+		t.Fatalf("with the bug %q, no assertion says %q in %d histories", bug, rule, s.Histories)
 	}
+	t.Logf("found in %d histories: seed %d: %.200q", n, found.Seed, found.What)
 }
