@@ -142,7 +142,7 @@ var notForLibraries = map[string][]string{
 // checkQuiet reports libraries that print, exit, or read the environment.
 func checkQuiet(s *source) (complaints []string) {
 	if s.isTest() || within(s.pkg(), "cmd") || within(s.pkg(), "internal/test/interop") || s.pkg() == "internal/test/s3test" ||
-		s.pkg() == "internal/test/benchmain" || s.file.Name.Name == "main" {
+		s.pkg() == "internal/test/benchmain" || s.pkg() == "internal/test/chance" || s.file.Name.Name == "main" {
 		return nil
 	}
 	for n := range ast.Preorder(s.file) {
