@@ -33,6 +33,7 @@ type hungBed struct {
 	alone       *log.Log // a log without a store on the same device; nil unless the call needs it
 	reader      *oncelog.Reader
 	queue       *oncelog.Queue
+	table       *oncelog.Table      // in which transaction is ongoing; nil unless the call needs its topic
 	held        []*oncelog.Delivery // the first two are accepted in transaction and twoPhase
 	at          oncelog.TopicPartition
 	next        int64 // the end of the log
@@ -87,6 +88,11 @@ func newHungBed(t *testing.T) *hungBed {
 	b.transactor = must(b.store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "id"}))
 	b.transaction = must(b.transactor.Begin(ctx))
 	must(must(b.transaction.SendTo(ctx, b.at, oncelog.Message{Value: []byte("3")})).Wait(ctx))
+	if strings.Contains(t.Name(), "Table") || strings.Contains(t.Name(), "Timers") {
+		check(b.store.CreateTopic(ctx, "state", stateConfig))
+		b.table = must(b.store.OpenTable(ctx, "state"))
+		must(must(b.transaction.Send(ctx, "state", entry("k", "1"))).Wait(ctx))
+	}
 	begin := func(id string) *oncelog.Txn {
 		p := must(b.store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: id, TwoPhase: true}))
 		check(p.Resolve(ctx, ""))
@@ -185,6 +191,12 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 	"Store.ReadTopic": func(ctx context.Context, b *hungBed) {
 		_ = b.store.ReadTopic(ctx, "a", func(*oncelog.Record) error { return nil })
 	},
+	"Store.RunTimers": func(ctx context.Context, b *hungBed) {
+		_ = b.store.RunTimers(ctx, oncelog.TimerOptions{Topic: "a", To: "state"})
+	},
+	"Store.OpenTable": func(ctx context.Context, b *hungBed) { _, _ = b.store.OpenTable(ctx, "state") },
+	"Table.Get":       func(ctx context.Context, b *hungBed) { _, _ = b.table.Get(ctx, []byte("k")) },
+	"Table.Sync":      func(ctx context.Context, b *hungBed) { _ = b.table.Sync(ctx) },
 	"Store.Transact": func(ctx context.Context, b *hungBed) {
 		_ = b.store.Transact(ctx, func(ctx context.Context, t *oncelog.Txn) error {
 			_, err := t.SendTo(ctx, b.at, oncelog.Message{})
@@ -416,6 +428,7 @@ func TestContext_HungDevice(t *testing.T) {
 		reflect.TypeFor[*oncelog.Store](), reflect.TypeFor[*oncelog.Producer](), reflect.TypeFor[*oncelog.Txn](),
 		reflect.TypeFor[*oncelog.Reader](), reflect.TypeFor[*oncelog.Groups](), reflect.TypeFor[*log.Log](),
 		reflect.TypeFor[*oncelog.Partition](), reflect.TypeFor[*txn.Coordinator](), reflect.TypeFor[*oncelog.Queue](),
+		reflect.TypeFor[*oncelog.Table](),
 	} {
 		for m := range of.NumMethod() {
 			method := of.Method(m)
