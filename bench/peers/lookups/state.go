@@ -177,7 +177,7 @@ func (f *follower) update(ctx context.Context, o oncelog.PipelineOptions) error 
 	if err != nil {
 		return err
 	}
-	return f.follow(ctx)
+	return errors.Join(f.follow(ctx), f.settle())
 }
 
 // flush copies the last transaction to the database, and sends each key once that has changed since.
