@@ -28,6 +28,7 @@ result franz-go delivers franz-go "$program"
 
 # guide N runs the nth shell block of the guide.
 guide() {
+	# shellcheck disable=SC2329 # The guide calls it.
 	oncelog() { "$ONCELOG" "${@/localhost:9092/$BROKER}"; }
 	eval "$(awk -v n="$1" '/^```/ { inside = $0 == "```sh" && ++seen == n; next } inside' "$here/../../docs/how-to/timers.md")"
 }
