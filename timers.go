@@ -62,14 +62,16 @@ func CancelTimer(id string) Message { return Message{Headers: timers.Cancel(id)}
 // ErrUnknownPartition while the input or the destination is missing, ErrInvalidConfig for an input that is compacted or has
 // several partitions, and the errors of CreateTopic and RunPipeline. No error loses a timer, so call it again after one.
 func (s *Store) RunTimers(ctx context.Context, o TimerOptions) error {
-	if err := timers.CheckNames(o.Topic, o.To); err != nil {
+	if err := timers.Check(o.Topic, o.To, o.PendingMax); err != nil {
 		return fmt.Errorf("%w: Topic is %q and To is %q: %w", ErrInvalidOptions, o.Topic, o.To, err)
 	}
-	if o.PendingMax < 0 {
-		return fmt.Errorf("%w: PendingMax is %d, want 0 (default) or more", ErrInvalidOptions, o.PendingMax)
-	}
-	end := s.timers.Begin(o.Topic, s.now)
-	err := s.runTimers(ctx, o)
+	t := timers.New(timers.Options{
+		Topic: o.Topic, To: o.To, PendingMax: cmp.Or(o.PendingMax, timers.DefaultPendingMax),
+		Catalog: s.catalog, Now: s.now, Logger: s.warnings(), Stats: &s.timers,
+		Ensure: func(name string, c catalog.TopicConfig) error { return s.EnsureTopic(ctx, name, TopicConfig(c)) },
+	})
+	end := t.Begin()
+	err := s.runTimers(ctx, t)
 	end(err)
 	if err != nil {
 		return fmt.Errorf("timers of topic %q: %w", o.Topic, err)
@@ -77,29 +79,46 @@ func (s *Store) RunTimers(ctx context.Context, o TimerOptions) error {
 	return nil
 }
 
-func (s *Store) runTimers(ctx context.Context, o TimerOptions) error {
-	t := timers.New(timers.Options{
-		Topic: o.Topic, To: o.To, PendingMax: cmp.Or(o.PendingMax, timers.DefaultPendingMax),
-		Catalog: s.catalog, Now: s.now, Logger: s.warnings(), Stats: &s.timers,
-		Create: func(ctx context.Context, name string, c catalog.TopicConfig) error {
-			return s.EnsureTopic(ctx, name, TopicConfig(c))
-		},
-	})
-	if err := t.Prepare(ctx); err != nil { // A call that cannot run must not fence one that is running.
+func (s *Store) runTimers(ctx context.Context, t *timers.Timers) error {
+	if err := t.Prepare(); err != nil { // A call that cannot run must not fence one that is running.
 		return unlessCausedBy(ctx, err)
 	}
-	w := &timerWorker{timers: t}
-	p := &pipeline{store: s, handle: w.accept, caller: ctx, released: make(chan struct{})}
-	p.o = PipelineOptions{Group: t.Group(), Topic: o.Topic, Workers: 1, Flush: w.storePosition,
-		Load: func(ctx context.Context) error { return w.loadTimers(ctx, p.workers[0]) },
+	p := &pipeline{store: s, caller: ctx, released: make(chan struct{})}
+	p.handle = func(_ context.Context, r *Record, _ *Output) error {
+		return t.Accept(&batch.Record{Offset: r.Offset, Key: r.Key, Value: r.Value, Headers: r.Headers})
+	}
+	p.o = PipelineOptions{Group: t.Group(), Topic: t.Topic, Workers: 1,
+		Load: func(ctx context.Context) error { return p.workers[0].loadTimers(ctx, t) },
 		Tick: func(ctx context.Context, _ int, caughtUp time.Time, _ *Output) error { return t.Tick(ctx, caughtUp) },
+		Flush: func(context.Context, int, *Output) error {
+			input := p.workers[0].reader.sources[0]
+			return t.Flush(input.topicID, input.offsetIn(s).Offset)
+		},
 	}
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	watching, stop := context.WithCancel(ctx)
 	defer stop()
-	watcher.Go(func() { s.warnOfDelayedTimers(watching, o.Topic) })
+	watcher.Go(func() { s.warnOfDelayedTimers(watching, t.Topic) })
 	return p.run()
+}
+
+// loadTimers connects the worker with the timers and their table, and moves it to their position in the input.
+func (w *pipelineWorker) loadTimers(ctx context.Context, t *timers.Timers) error {
+	send := func(topic string, m timers.Message) error { return w.out.current().Send(topic, Message(m)) }
+	t.Worker = timers.Worker{Send: send, TickAt: w.tickAt, TickAgain: w.tickAgain}
+	w.onCommit = t.Report
+	changes, err := t.Load(ctx, w.store.tables, w.store.syncTable)
+	if err != nil {
+		return err
+	}
+	w.out.tables.list = append(w.out.tables.list, changes)
+	s := w.reader.sources[0]
+	if offset, isKnown := t.Start(s.topicID, s.log); isKnown && offset != s.view.Position {
+		w.reader.moveTo(s, offset)
+		w.noteMoved(s)
+	}
+	return nil
 }
 
 // warnOfDelayedTimers logs each transaction that stays ongoing in an input for stableWarnTime, until ctx ends. The worker
@@ -115,47 +134,3 @@ func (s *Store) warnOfDelayedTimers(ctx context.Context, input string) {
 		}
 	}
 }
-
-// timerWorker connects timers with the worker of their pipeline.
-type timerWorker struct {
-	timers *timers.Timers
-	worker *pipelineWorker
-}
-
-// loadTimers gives the worker the table of the timers, and moves it to their position in the input.
-func (t *timerWorker) loadTimers(ctx context.Context, w *pipelineWorker) error {
-	t.worker = w
-	t.timers.Worker = t
-	w.onCommit = t.timers.Report
-	changes, err := t.timers.Load(ctx, w.store.tables, w.store.syncTable)
-	if err != nil {
-		return err
-	}
-	w.out.tables.list = append(w.out.tables.list, changes)
-	s := w.reader.sources[0]
-	if offset, isKnown := t.timers.Start(s.topicID, s.log); isKnown && offset != s.view.Position {
-		w.reader.moveTo(s, offset)
-		w.noteMoved(s)
-	}
-	return nil
-}
-
-func (t *timerWorker) accept(ctx context.Context, r *Record, _ *Output) error {
-	return t.timers.Accept(ctx, r.Index, &batch.Record{Offset: r.Offset, Key: r.Key, Value: r.Value, Headers: r.Headers})
-}
-
-func (t *timerWorker) storePosition(context.Context, int, *Output) error {
-	s := t.worker.reader.sources[0]
-	input, err := t.worker.store.readable(s.TopicPartition)
-	if err != nil {
-		return err
-	}
-	return t.timers.Flush(s.topicID, input, s.keptIn(input))
-}
-
-func (t *timerWorker) Send(topic string, m timers.Message) error {
-	return t.worker.out.current().Send(topic, Message(m))
-}
-
-func (t *timerWorker) TickAt(at time.Time) { t.worker.tickAt(at) }
-func (t *timerWorker) TickAgain()          { t.worker.tickAgain() }

@@ -16,11 +16,9 @@ import (
 )
 
 const (
-	// The pause after an error of the timers doubles between these, because each start reads all pending ones.
-	timerPauseMin = 250 * time.Millisecond
-	timerPauseMax = 30 * time.Second
-	// timerBudgetParts says that all pending timers together may take this part of LimitOptions.StateBytes, in addition.
-	timerBudgetParts = 4
+	timerPauseMin    = 250 * time.Millisecond // after an error; it doubles, because each start reads all pending timers
+	timerPauseMax    = 30 * time.Second
+	timerBudgetParts = 4 // All pending timers together may take this part of LimitOptions.StateBytes, in addition.
 )
 
 // checkTimers returns an ErrInvalidOptions if some timers can never run.
@@ -33,11 +31,9 @@ func (o *Options) checkTimers() error {
 	}
 	for _, t := range o.Timers {
 		input := o.timerInput(t.Topic)
-		err := timers.CheckNames(t.Topic, t.To)
+		err := timers.Check(t.Topic, t.To, t.PendingMax)
 		switch {
 		case err != nil:
-		case t.PendingMax < 0:
-			err = fmt.Errorf("PendingMax is %d, want 0 (default) or more", t.PendingMax)
 		case owners[t.Topic] > 1:
 			err = errors.New("other timers have this topic too; give each destination an input of its own")
 		case owners[t.To] > 0:

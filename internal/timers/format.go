@@ -8,7 +8,6 @@ import (
 	"unsafe"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
@@ -165,16 +164,4 @@ func decodePosition(value []byte) (p position) {
 		return position{}
 	}
 	return p
-}
-
-// keptIn returns the offset, or else the first one before it whose record the input has lost since. Other records have
-// those offsets now, in a later epoch.
-func (p position) keptIn(input *log.Log) int64 {
-	kept := min(p.Offset, input.Frontiers().LogEnd)
-	for _, e := range input.Epochs() {
-		if p.Epoch >= 0 && e.Epoch > p.Epoch {
-			return min(kept, e.Start)
-		}
-	}
-	return kept
 }

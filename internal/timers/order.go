@@ -27,32 +27,21 @@ func (e entry) heap() int            { return int(e.high % heaps) }
 func (e entry) before(f entry) bool  { return e.at < f.at || (e.at == f.at && e.rank < f.rank) }
 
 // order has the entries by their times and serials, in 24 bytes each and without pointers.
-//
 // Finding the entry of a replaced timer would need a second index, so it stays until its time or a purge. The entries are
 // spread over small heaps by their digests, so that no growth or purge takes long or needs much memory.
 type order struct {
 	heaps [heaps][]entry
 	// firsts is a binary tree with its root at 1. Its leaves have the first entry of each heap, or none, and each other node
 	// has the earlier of its children.
-	firsts [2 * heaps]entry
+	firsts []entry
 	count  int
 }
 
 const (
-	heaps = 256
-	// arity is the number of children in a heap. With four, a heap has half the levels, and so half the cache misses.
-	arity = 4
-	// staleMin is the number of stale entries below which a purge is not worth its time.
-	staleMin = 4096
+	heaps    = 256
+	arity    = 4    // With four children, a heap has half the levels, and so half the cache misses.
+	staleMin = 4096 // the number of stale entries below which a purge is not worth its time
 )
-
-func newOrder() *order {
-	o := new(order)
-	for i := range o.firsts {
-		o.firsts[i] = none
-	}
-	return o
-}
 
 // first returns the earliest entry, or none.
 func (o *order) first() entry { return o.firsts[1] }
@@ -64,11 +53,7 @@ func (o *order) push(e entry) {
 		h[i] = h[(i-1)/arity]
 	}
 	h[i] = e
-	o.heaps[e.heap()] = h
-	o.count++
-	if i == 0 {
-		o.setFirst(e.heap(), e)
-	}
+	o.set(e.heap(), h, i == 0)
 }
 
 // pop removes the first entry.
@@ -78,28 +63,24 @@ func (o *order) pop() {
 	last := len(h) - 1
 	h[0] = h[last]
 	sink(h[:last], 0)
-	o.shorten(nth, h[:last])
+	o.set(nth, h[:last], true)
 }
 
-// shorten replaces a heap with a part of it.
-func (o *order) shorten(nth int, h []entry) {
+// set replaces a heap.
+func (o *order) set(nth int, h []entry, hasNewFirst bool) {
 	if len(h)*3+16 < cap(h) {
 		h = slices.Clone(h)
 	}
-	o.count -= len(o.heaps[nth]) - len(h)
+	o.count += len(h) - len(o.heaps[nth])
 	o.heaps[nth] = h
-	if len(h) == 0 {
-		o.setFirst(nth, none)
-	} else {
-		o.setFirst(nth, h[0])
+	first := none
+	if hasNewFirst && len(h) > 0 {
+		first = h[0]
 	}
-}
-
-func (o *order) setFirst(nth int, e entry) {
-	for i := heaps + nth; i > 0; i /= 2 {
-		o.firsts[i] = e
-		if sibling := o.firsts[i^1]; sibling.before(e) {
-			e = sibling
+	for i := heaps + nth; hasNewFirst && i > 0; i /= 2 {
+		o.firsts[i] = first
+		if sibling := o.firsts[i^1]; sibling.before(first) {
+			first = sibling
 		}
 	}
 }
@@ -141,6 +122,6 @@ func (o *order) purge(pending int, isPending func(table.Digest) bool) {
 		for i := len(h) / arity; i >= 0; i-- {
 			sink(h, i)
 		}
-		o.shorten(longest, h)
+		o.set(longest, h, true)
 	}
 }

@@ -13,18 +13,16 @@ import (
 )
 
 const (
-	headerAt = "oncelog.at"
-	headerID = "oncelog.timer"
-	never    = "never" // in headerAt, to cancel
-
-	idBytesMax = 256
+	headerAt     = "oncelog.at"
+	headerID     = "oncelog.timer"
+	never        = "never" // in headerAt, to cancel
+	idBytesMax   = 256
+	millisMin    = 1e11 // It is in 1973. As seconds, the numbers below it reach the year 5138.
+	dateBytesMax = 100  // It leaves room for the name of a zone.
 )
 
-// RFC 3339 has four digits for the year.
-var (
-	earliest = time.Time{}
-	latest   = time.Date(9999, 12, 31, 23, 59, 59, 999_000_000, time.UTC)
-)
+// latest is the last time that RFC 3339 can show.
+var latest = time.Date(9999, 12, 31, 23, 59, 59, 999_000_000, time.UTC)
 
 // Schedule returns a copy of headers with a time, and with an id unless that is empty. It leaves out those of an earlier
 // timer.
@@ -35,9 +33,7 @@ func Schedule(headers []batch.RecordHeader, at time.Time, id string) []batch.Rec
 			list = append(list, h)
 		}
 	}
-	if at.Before(earliest) {
-		at = earliest
-	} else if at.After(latest) {
+	if at.After(latest) {
 		at = latest
 	}
 	list = append(list, batch.RecordHeader{Key: headerAt, Value: at.UTC().AppendFormat(nil, time.RFC3339Nano)})
@@ -59,25 +55,13 @@ type request struct {
 	cancels bool
 }
 
-var (
-	errNoTime = errors.New("the record has no header " + headerAt + " with its time")
-	errNoID   = errors.New("the record cancels a timer, but has no header " + headerID + " with its id")
-)
-
 // parseRequest reads the headers of a record. Of several with one key the last counts, as in Kafka's clients.
 func parseRequest(headers batch.Headers) (r request, err error) {
-	var text []byte
-	var hasID bool
-	for key, value := range headers.All() {
-		switch string(key) {
-		case headerAt:
-			text = value
-		case headerID:
-			r.id, hasID = value, true
-		}
-	}
+	text, _ := headers.Get(headerAt)
+	id, hasID := headers.Get(headerID)
+	r.id = id
 	if text == nil {
-		return r, errNoTime
+		return r, errors.New("the record has no header " + headerAt + " with its time")
 	}
 	if hasID && (len(r.id) == 0 || len(r.id) > idBytesMax) {
 		return r, fmt.Errorf("the header %s has %d bytes, but an id has 1 to %d", headerID, len(r.id), idBytesMax)
@@ -86,7 +70,7 @@ func parseRequest(headers batch.Headers) (r request, err error) {
 	r.cancels = bytes.EqualFold(text, []byte(never))
 	switch {
 	case r.cancels && !hasID:
-		return r, errNoID
+		return r, errors.New("the record cancels a timer, but has no header " + headerID + " with its id")
 	case r.cancels:
 		return r, nil
 	}
@@ -105,30 +89,18 @@ var (
 	errAfterYears = errors.New("is after the year 9999, so it is probably in microseconds or nanoseconds")
 )
 
-const (
-	// millisMin is in 1973. As seconds, the numbers below it reach the year 5138.
-	millisMin = 1e11
-	// timeBytesMax leaves room for the name of a zone.
-	timeBytesMax = 100
-)
-
 // parseTime returns the milliseconds since 1970 that a text stands for. It rounds up, so that no timer is early.
 func parseTime(text []byte) (int64, error) {
-	if len(text) > timeBytesMax {
-		return 0, errNotTime
-	}
-	isDate := len(text) >= len(time.DateOnly) && text[4] == '-'
+	isDate := len(text) >= len(time.DateOnly) && len(text) <= dateBytesMax && text[4] == '-'
 	if !isDate {
 		return parseMillis(text)
 	}
 	var at time.Time
-	if at.UnmarshalText(text) != nil {
-		var err error
-		if at, err = parseLoosely(string(text)); err != nil {
-			return 0, err
-		}
+	err := at.UnmarshalText(text)
+	if err != nil {
+		at, err = parseLoosely(string(text))
 	}
-	return max(at.Add(time.Millisecond-1).UnixMilli(), 0), nil
+	return max(at.Add(time.Millisecond-1).UnixMilli(), 0), err
 }
 
 // parseMillis reads a number, which may have a fraction or an exponent.

@@ -1,12 +1,14 @@
 package timers
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
@@ -17,90 +19,76 @@ import (
 )
 
 const (
-	// DefaultPendingMax limits the pending timers unless the options do.
-	DefaultPendingMax = 10_000_000
-	// HeapBytes is about how much memory a pending timer takes under constant replacement.
-	HeapBytes = 80
-
-	// tickMillis is the least time between two ticks, so that timers share their transactions.
-	tickMillis = 10
-	// A transaction fires at most burstMax timers, and no further one after burstBytesMax.
-	burstMax      = 2048
-	burstBytesMax = 4 << 20
-	// keptBytesMax is how large a buffer may stay after a transaction.
-	keptBytesMax = 64 << 10
+	DefaultPendingMax = 10_000_000 // for options without a limit
+	HeapBytes         = 80         // about what a pending timer takes under constant replacement
+	tickMillis        = 10         // between two ticks at least, so that timers share their transactions
+	burstMax          = 2048       // timers that one transaction fires
+	burstBytesMax     = 4 << 20    // after which it fires no further one
+	limitAdvice       = "raise TimerOptions.PendingMax or the broker's memory limit, or spread the timers over several inputs"
 )
 
 // Options of New.
 type Options struct {
 	Topic, To  string
 	PendingMax int
-
-	Catalog *catalog.Catalog
-	Create  func(ctx context.Context, topic string, c catalog.TopicConfig) error // unless it exists
-	Now     func() time.Time
-	Logger  *slog.Logger
-	Stats   *Stats
+	Catalog    *catalog.Catalog
+	Ensure     func(topic string, c catalog.TopicConfig) error // creates a topic unless it exists
+	Now        func() time.Time
+	Logger     *slog.Logger
+	Stats      *Stats
 }
 
 // Worker is the only worker of the pipeline.
-type Worker interface {
-	// Send adds a record to the transaction.
-	Send(topic string, m Message) error
-	// TickAt brings the next tick forward to a time.
-	TickAt(time.Time)
-	// TickAgain repeats the present tick at once, with the same time.
-	TickAgain()
+type Worker struct {
+	Send      func(topic string, m Message) error // adds a record to the transaction
+	TickAt    func(time.Time)                     // brings the next tick forward
+	TickAgain func()                              // repeats the present tick at once, with the same time
 }
 
-// Timers is the state of one call of RunTimers. Call Prepare, set Worker, call Load, and then the other methods as the
+// Timers is the state of one call of RunTimers. Call Begin and Prepare, set Worker, call Load, and then the other methods as the
 // handler, Tick and Flush of the pipeline. It is of no use after an error.
 type Timers struct {
 	Options
-	Worker Worker
-
+	Worker            Worker
 	input, to, failed target
 	pendingName       string
 
-	table    *table.Changes
-	order    *order
-	serial   uint64   // the highest one that a record of the table has
-	position position // that the table has
-	counts   counts   // of the ongoing transaction
-
+	table      *table.Changes
+	order      order
+	serial     uint64         // the highest one that a record of the table has
+	position   position       // that the table has
+	counts     counts         // of the ongoing transaction
+	gauges     *gauges        // Stats.mu guards them
 	pending    int            // the number of timers in the table; see settleCount
 	assumedNew []table.Digest // that pending counts, and that the index may have too
-
-	ticked   int64 // the time of the last tick
-	firedAll int64 // the time of the last tick that has left no timer due
-	asked    int64 // the time for which the next tick is requested
+	ticked     int64          // the time of the last tick
+	firedAll   int64          // the time of the last tick that has left no timer due
+	asked      int64          // the time for which the next tick is requested
 
 	warnedOfLetter, warnedOfLimit time.Time
-
-	// These are the memory for one timer.
-	key, value []byte
-	message    Message
+	key, value                    []byte  // memory for one timer
+	message                       Message // likewise
 }
 
 var positionDigest = table.DigestOf([]byte(positionKey))
 
-// New returns the timers of an input. CheckNames must have accepted the topics.
+// New returns the timers of an input. Check must have accepted the options.
 func New(o Options) *Timers {
 	names := Topics(o.Topic)
 	return &Timers{Options: o, input: target{name: o.Topic}, to: target{name: o.To}, pendingName: names[1], failed: target{name: names[2]},
-		order: newOrder()}
+		order: order{firsts: slices.Repeat([]entry{none}, 2*heaps)}}
 }
 
 // Group returns the group of the pipeline.
 func (t *Timers) Group() string { return "oncelog.timers." + t.Topic }
 
-// Load opens the table, and puts its timers in order in the same pass. sync waits for the table's ongoing transactions.
+// Load opens the table, and puts its timers in order in the same pass. await waits for the table's ongoing transactions.
 // The caller commits the changes that Load returns with each transaction.
-func (t *Timers) Load(ctx context.Context, tables *table.Registry, sync func(context.Context, *table.Table) error) (*table.Changes, error) {
+func (t *Timers) Load(ctx context.Context, tables *table.Registry, await func(context.Context, *table.Table) error) (*table.Changes, error) {
 	index, err := tables.OpenPrivate(t.pendingName)
 	if err == nil {
 		t.table = table.NewChanges(index, t.Group())
-		err = sync(ctx, index)
+		err = await(ctx, index)
 	}
 	if err == nil {
 		err = index.Load(ctx, t.noteStored, t.tidy)
@@ -138,24 +126,25 @@ func (t *Timers) tidy() {
 
 // Start returns the offset at which the input with an id continues, or false if the table does not know it.
 func (t *Timers) Start(id storage.TopicID, input *log.Log) (offset int64, isKnown bool) {
-	return t.position.keptIn(input), t.position.Version != 0 && t.position.Topic == id
+	p := t.position
+	offset = min(p.Offset, input.Frontiers().LogEnd)
+	for _, e := range input.Epochs() { // If the input has lost records, others have their offsets now, in a later epoch.
+		if p.Epoch >= 0 && e.Epoch > p.Epoch {
+			offset = min(offset, e.Start)
+		}
+	}
+	return offset, p.Version != 0 && p.Topic == id
 }
 
 // Accept schedules, replaces or cancels a timer. A record that becomes a dead letter changes no timer.
-func (t *Timers) Accept(ctx context.Context, partition int32, r *batch.Record) error {
-	if partition != 0 {
-		return errors.Join(t.check(), errors.New("it is not in the first partition"))
-	}
+func (t *Timers) Accept(r *batch.Record) error {
 	request, err := parseRequest(r.Headers)
 	if err != nil {
-		return t.refuse(ctx, r, err)
+		return t.refuse(r, err)
 	}
 	t.key = appendKey(t.key[:0], request.id, t.serial+1)
 	d := table.DigestOf(t.key)
 	if request.cancels {
-		if !t.table.Has(d) {
-			return nil
-		}
 		return t.remove(d, t.key)
 	}
 	rules, err := t.rules(&t.to)
@@ -163,7 +152,7 @@ func (t *Timers) Accept(ctx context.Context, partition int32, r *batch.Record) e
 		return err
 	}
 	if err := t.refusal(rules, r.Key, sizeOfRecord(r)); err != nil {
-		return t.refuse(ctx, r, err)
+		return t.refuse(r, err)
 	}
 	if t.pending >= t.PendingMax {
 		t.settleCount()
@@ -171,12 +160,12 @@ func (t *Timers) Accept(ctx context.Context, partition int32, r *batch.Record) e
 	isAssumed := t.pending < t.PendingMax && !t.table.IsChanged(d)
 	isNew := isAssumed || !t.table.Has(d)
 	if isNew && t.pending >= t.PendingMax {
-		return t.refuse(ctx, r, fmt.Errorf("%d timers are pending, and the limit is %d; %s", t.pending, t.PendingMax, limitAdvice))
+		return t.refuse(r, fmt.Errorf("%d timers are pending, and the limit is %d; %s", t.pending, t.PendingMax, limitAdvice))
 	}
 	t.serial++
 	t.value = appendValue(t.value[:0], request.at, t.serial, r)
 	if err := t.table.Put(d, t.key, t.value); err != nil { // It refuses only what is too large.
-		return t.refuse(ctx, r, fmt.Errorf("topic %q: %w", t.pendingName, err))
+		return t.refuse(r, fmt.Errorf("topic %q: %w", t.pendingName, err))
 	}
 	if isAssumed {
 		t.assumedNew = append(t.assumedNew, d)
@@ -189,8 +178,6 @@ func (t *Timers) Accept(ctx context.Context, partition int32, r *batch.Record) e
 	return nil
 }
 
-const limitAdvice = "raise TimerOptions.PendingMax or the broker's memory limit, or spread the timers over several inputs"
-
 // settleCount corrects the number of pending timers for the replacements that Accept has assumed to be new. A look at the
 // index for each record on its own would wait for a cache miss, which costs a tenth of the rate.
 func (t *Timers) settleCount() {
@@ -198,7 +185,11 @@ func (t *Timers) settleCount() {
 	t.assumedNew = t.assumedNew[:0]
 }
 
+// remove deletes a timer if it is pending.
 func (t *Timers) remove(d table.Digest, key []byte) error {
+	if !t.table.Has(d) {
+		return nil
+	}
 	t.pending--
 	return t.table.Put(d, key, nil)
 }
@@ -242,15 +233,11 @@ func (t *Timers) fire(ctx context.Context, e entry, now time.Time) error {
 	if err != nil {
 		return fmt.Errorf("topic %q: %w", t.pendingName, err)
 	}
-	t.value = t.value[:0]
-	if value == nil {
+	_, serial, isTimer := decodeHead(value)
+	if value == nil || (isTimer && serial != e.serial()) {
 		return nil
 	}
 	t.value = value
-	_, serial, isTimer := decodeHead(value)
-	if isTimer && serial != e.serial() {
-		return nil
-	}
 	m := &t.message
 	var offset int64
 	if isTimer {
@@ -258,9 +245,10 @@ func (t *Timers) fire(ctx context.Context, e entry, now time.Time) error {
 	}
 	if isTimer {
 		m.Timestamp = now
-		err = t.deliver(ctx, m, offset)
+		err = t.deliver(m, offset)
 	} else {
-		err = t.sendLetter(ctx, t.pendingName, -1, errForeign, len(value), func() Message { return Message{Key: key, Value: value} })
+		reason := errors.New("this record was among the pending timers, but is none; only the timers may write to their topic")
+		err = t.sendLetter(t.pendingName, -1, reason, len(value), func() Message { return Message{Key: key, Value: value} })
 	}
 	if err != nil {
 		return err
@@ -268,33 +256,28 @@ func (t *Timers) fire(ctx context.Context, e entry, now time.Time) error {
 	return t.remove(e.digest(), key)
 }
 
-var errForeign = errors.New("this record was among the pending timers, but is none; only the timers may write to their topic")
-
 // deliver sends a record to the destination, whose rules may have changed while it waited.
-func (t *Timers) deliver(ctx context.Context, m *Message, offset int64) error {
+func (t *Timers) deliver(m *Message, offset int64) error {
 	rules, err := t.rules(&t.to)
 	if err != nil {
 		return err
 	}
 	size := sizeOfMessage(m)
 	if err := t.refusal(rules, m.Key, size); err != nil {
-		return t.sendLetter(ctx, t.Topic, offset, err, size, func() Message {
-			return Message{Key: m.Key, Value: m.Value, Headers: slices.Clone(m.Headers)}
-		})
+		return t.sendLetter(t.Topic, offset, err, size, func() Message { return *m })
 	}
 	t.counts.fired++
 	return t.Worker.Send(t.To, *m)
 }
 
 // Flush precedes each commit. It stores the offset up to which the input with an id is handled.
-func (t *Timers) Flush(id storage.TopicID, input *log.Log, offset int64) error {
+func (t *Timers) Flush(id storage.TopicID, offset int64) error {
+	if _, err := t.rules(&t.input); err != nil { // That finds its present log.
+		return err
+	}
 	t.settleCount()
 	t.tidy()
-	if cap(t.value) > keptBytesMax {
-		t.value = nil
-		t.message = Message{}
-	}
-	epoch := input.EpochFor(offset - 1) // It is -1 once retention has deleted that record.
+	epoch := t.input.log.EpochFor(offset - 1) // It is -1 once retention has deleted that record.
 	if t.position.Topic == id && t.position.Offset == offset && t.position.Epoch >= epoch {
 		return nil
 	}
@@ -306,13 +289,75 @@ func (t *Timers) Flush(id storage.TopicID, input *log.Log, offset int64) error {
 	return t.table.Put(positionDigest, []byte(positionKey), value)
 }
 
-// Report follows each commit. It updates the metrics, and warns of the limit. A timer that has arrived after its time is due
-// since its arrival.
+// Report follows each commit. It updates the metrics, and warns of the limit.
 func (t *Timers) Report() {
-	t.Stats.note(t.Topic, t.counts, t.pending, max(t.order.first().at, t.firedAll), t.ticked != 0)
-	t.counts = counts{}
 	if t.pending >= t.PendingMax-t.PendingMax/5 && isTimeToWarn(&t.warnedOfLimit) {
 		t.Logger.Warn("the pending timers are near their limit, at which new ones become dead letters; "+limitAdvice,
 			"topic", t.Topic, "pending", t.pending, "limit", t.PendingMax)
 	}
+	t.Stats.mu.Lock()
+	defer t.Stats.mu.Unlock()
+	t.Stats.counts.fired += t.counts.fired
+	t.Stats.counts.failed += t.counts.failed
+	t.counts = counts{}
+	t.gauges.pending = t.pending
+	if t.ticked != 0 { // Before the first tick, the input may have earlier timers.
+		t.gauges.due = max(t.order.first().at, t.firedAll) // One that has arrived after its time is due since its arrival.
+	}
+}
+
+// Stats has the figures of all timers in a store. The zero value is ready for use.
+type Stats struct {
+	mu     sync.Mutex // leaf
+	counts counts
+	inputs map[string]*gauges
+}
+
+type counts struct{ fired, failed int64 }
+
+// gauges has the state of one input. It stays after an error, because the timers are then getting late.
+type gauges struct {
+	calls   int // that run; a second one overlaps the first for a moment
+	pending int
+	due     int64 // when the next timer is due, in ms; while that is not known, when the timers last ran
+}
+
+// Begin notes the start of the call in the metrics. Pass the result of the call to end.
+func (t *Timers) Begin() (end func(error)) {
+	s, began := t.Stats, t.Now().UnixMilli()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.inputs == nil {
+		s.inputs = map[string]*gauges{}
+	}
+	g := cmp.Or(s.inputs[t.Topic], &gauges{due: began})
+	g.calls++
+	s.inputs[t.Topic], t.gauges = g, g
+	return func(err error) {
+		ended := t.Now().UnixMilli()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		g.calls--
+		if g.calls == 0 && err == nil {
+			delete(s.inputs, t.Topic)
+		} else if g.calls == 0 {
+			g.due = min(g.due, ended)
+		}
+	}
+}
+
+// Read returns the sums over all inputs, and the longest delay.
+func (s *Stats) Read(clock func() time.Time) (pending, fired, failed int64, delay time.Duration) {
+	due := none.at
+	s.mu.Lock()
+	for _, g := range s.inputs {
+		pending += int64(g.pending)
+		due = min(due, g.due)
+	}
+	counts := s.counts
+	s.mu.Unlock()
+	if due != none.at {
+		delay = max(clock().Sub(time.UnixMilli(due)), 0)
+	}
+	return pending, counts.fired, counts.failed, delay
 }

@@ -2,13 +2,14 @@ package timers
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/share"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
@@ -18,12 +19,14 @@ import (
 // Topics returns the names of an input, its table and its dead letters.
 func Topics(input string) []string { return []string{input, input + ".pending", input + ".failed"} }
 
-// CheckNames returns an error if timers cannot have this input and destination.
-func CheckNames(input, to string) error {
-	if input == "" || to == "" {
+// Check returns an error if timers can never run with these options.
+func Check(input, to string, pendingMax int) error {
+	switch {
+	case input == "" || to == "":
 		return errors.New("timers need an input and a destination")
-	}
-	if slices.Contains(Topics(input), to) {
+	case pendingMax < 0:
+		return fmt.Errorf("PendingMax is %d, want 0 (default) or more", pendingMax)
+	case slices.Contains(Topics(input), to):
 		return fmt.Errorf("the destination %q is a topic of the timers themselves, so choose another", to)
 	}
 	for _, name := range append(Topics(input), to) {
@@ -82,43 +85,35 @@ func (t *Timers) check() error {
 }
 
 const (
-	segmentBytes = 128 << 20
-	// timerBytesMax is the largest batch that a cluster replicates. The destination's limit usually comes first.
-	timerBytesMax = 64 << 20
-	// letterRoom is more than the headers of a dead letter add to a record.
-	letterRoom = 4 << 10
+	segmentBytes  = 128 << 20
+	timerBytesMax = 64 << 20 // the largest batch that a cluster replicates
+	letterRoom    = 4 << 10  // more than the headers of a dead letter add to a record
 )
 
 // Prepare checks the input and the destination, and creates the other two topics if they are missing.
-func (t *Timers) Prepare(ctx context.Context) error {
+func (t *Timers) Prepare() error {
 	if err := t.check(); err != nil {
 		return err
 	}
 	// A load reads the tombstones too, so they go soon. A lookup reads from the last index entry on.
-	return cmp.Or(t.createFailed(ctx), t.create(ctx, t.pendingName, catalog.TopicConfig{Cleanup: storage.CleanupCompact,
+	return cmp.Or(t.createFailed(), t.create(t.pendingName, catalog.TopicConfig{Cleanup: storage.CleanupCompact,
 		CompactionLagMax: time.Hour, TombstoneAge: 10 * time.Minute, BatchBytesMax: timerBytesMax, IndexIntervalBytes: 1024}))
 }
 
-func (t *Timers) createFailed(ctx context.Context) error {
+func (t *Timers) createFailed() error {
 	room := min(hook.LiveConfig(t.input.log).BatchMost()+letterRoom, timerBytesMax)
-	return t.create(ctx, t.failed.name, catalog.TopicConfig{BatchBytesMax: room})
+	return t.create(t.failed.name, catalog.TopicConfig{BatchBytesMax: room})
 }
 
 // create creates a topic unless it exists. It is durable if the input or the destination is.
-func (t *Timers) create(ctx context.Context, name string, c catalog.TopicConfig) error {
-	if t.Catalog.Total(name) > 0 { // Each dead letter comes here.
-		return nil
-	}
+func (t *Timers) create(name string, c catalog.TopicConfig) error {
 	c.SegmentBytes = segmentBytes
 	for _, other := range []string{t.Topic, t.To} {
 		if config, _ := t.Catalog.TopicConfig(other); config.Durability == log.DurabilityFsync {
 			c.Durability = log.DurabilityFsync
 		}
 	}
-	if err := t.Create(ctx, name, c); err != nil {
-		return fmt.Errorf("create topic %q: %w", name, err)
-	}
-	return nil
+	return t.Ensure(name, c)
 }
 
 // refusal returns why a destination with these rules does not take a record, or nil. size is that of its batch.
@@ -130,4 +125,58 @@ func (t *Timers) refusal(c *log.Config, key []byte, size int) error {
 		return fmt.Errorf("the record has no key, but topic %q is compacted", t.To)
 	}
 	return nil
+}
+
+// refuse sends the dead letter for a record of the input.
+func (t *Timers) refuse(r *batch.Record, reason error) error {
+	return t.sendLetter(t.Topic, r.Offset, reason, sizeOfRecord(r), func() Message {
+		return Message{Key: r.Key, Value: r.Value, Headers: r.Headers.Append(nil)}
+	})
+}
+
+// sendLetter sends a dead letter in the form of a queue's. The record is that of a topic and offset, and has a size. It is
+// left out if it is too large, so it is not copied before that is known.
+func (t *Timers) sendLetter(from string, offset int64, reason error, size int, record func() Message) error {
+	if err := t.createFailed(); err != nil { // An operator may have deleted the topic to empty it.
+		return err
+	}
+	c, err := t.rules(&t.failed)
+	if err != nil {
+		return err
+	}
+	origin := topic.Partition{Topic: from}
+	finish := func(m Message, why string) (Message, bool) {
+		m.Headers = slices.DeleteFunc(m.Headers, share.IsLetterHeader) // of an earlier letter that was sent again
+		m.Headers = append(m.Headers, share.LetterHeaders(origin, offset, t.Group(), 1, why)...)
+		if m.Key == nil && c.Compact {
+			m.Key = fmt.Appendf(nil, "%s@%d", origin, offset)
+		}
+		return m, sizeOfMessage(&m) <= c.BatchMost()
+	}
+	letter, fits := Message{}, size <= c.BatchMost()
+	if fits {
+		letter, fits = finish(record(), reason.Error())
+	}
+	if !fits {
+		letter, fits = finish(Message{}, reason.Error()+"; the record is too large for this dead letter, which leaves it out")
+	}
+	t.counts.failed++
+	if !fits {
+		t.Logger.Error("a timer has failed, and its dead letter is lost, because the topic takes no record of that size; raise its max.message.bytes",
+			"topic", t.failed.name, "offset", offset, "reason", reason)
+		return nil
+	}
+	if isTimeToWarn(&t.warnedOfLetter) {
+		t.Logger.Warn("a timer has failed, and is a dead letter now; this is logged once a minute", "topic", t.failed.name, "offset", offset, "reason", reason)
+	}
+	return t.Worker.Send(t.failed.name, letter)
+}
+
+// isTimeToWarn reports whether the last warning of a kind is a minute old, and then notes the next one.
+func isTimeToWarn(last *time.Time) bool {
+	if time.Since(*last) < time.Minute {
+		return false
+	}
+	*last = time.Now()
+	return true
 }
