@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-full, test-latest, test-readme, race, sim, liveness, stress, stress-fallbacks, fuzz, kill, kill-sql, tier, cluster-chaos, cluster-outages, cluster-upgrade, differential, interop-kafka, clients, test-peers, portable, docker]
+        target: [test-full, test-latest, test-readme, race, sim, liveness, erasure, stress, stress-fallbacks, fuzz, kill, kill-sql, tier, cluster-chaos, cluster-outages, cluster-upgrade, differential, interop-kafka, clients, test-peers, portable, docker]
     env:
       TARGET: ${{ matrix.target }}
     defaults:
