@@ -22,7 +22,7 @@ mv "$root$work/oncelog" "$root/usr/local/bin/"
 cp cmd/oncelog/deploy/oncelog.{service,socket} "$units"
 cp scripts/{checks,systemd-checks,systemd-server-checks}.sh "$root"
 cp CHANGELOG.md "$root/changelog"
-sed 's/^ *```/```/' docs/how-to/backup.md >"$root/backup.md" # Its commands stand in a list.
+sed 's/^ *//' docs/how-to/backup.md >"$root/backup.md" # Its commands stand in a list.
 echo '127.0.0.1 localhost' >"$root/etc/hosts"
 echo 'ID=test' >"$root/etc/os-release"
 printf '[Manager]\nShowStatus=no\n' >"$root/etc/systemd/system.conf"
