@@ -25,7 +25,8 @@ type TimerOptions struct {
 }
 
 // At returns the message as a timer. Send it to the input of RunTimers, with any call that sends. The id may be empty, or
-// has at most 256 bytes. A later timer with the same id replaces this one, and CancelTimer cancels it.
+// has at most 256 bytes. A later timer with the same id replaces this one, and CancelTimer cancels it. A past
+// time, and so the zero time, means at once. A time after the year 9999 counts as the end of that year.
 //
 // At sets the headers "oncelog.at" and "oncelog.timer" in a copy of the headers, and removes those of an earlier timer.
 func (m Message) At(at time.Time, id string) Message {
@@ -61,7 +62,18 @@ func CancelTimer(id string) Message { return Message{Headers: timers.Cancel(id)}
 // It returns nil when ctx ends, and txn.ErrProducerFenced after a second call for the input. It returns ErrInvalidOptions,
 // ErrUnknownPartition while the input or the destination is missing, ErrInvalidConfig for an input that is compacted or has
 // several partitions, and the errors of CreateTopic and RunPipeline. No error loses a timer, so call it again after one.
+// It also logs the error unless the store has stopped, because a go statement would drop it.
 func (s *Store) RunTimers(ctx context.Context, o TimerOptions) error {
+	err := storeInside{s}.RunTimers(ctx, o)
+	if err != nil && !isAny(err, stops) {
+		s.warnings().Error("a call of RunTimers has ended with an error", "error", err)
+	}
+	return err
+}
+
+// RunTimers is Store.RunTimers for a caller that logs the error itself.
+func (in storeInside) RunTimers(ctx context.Context, o TimerOptions) error {
+	s := in.s
 	if err := timers.Check(o.Topic, o.To, o.PendingMax); err != nil {
 		return fmt.Errorf("%w: Topic is %q and To is %q: %w", ErrInvalidOptions, o.Topic, o.To, err)
 	}

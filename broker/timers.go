@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/timers"
 )
@@ -76,7 +77,7 @@ func (r *role) runTimers(o oncelog.TimerOptions) {
 	for {
 		began := time.Now()
 		err := r.createTimerInput(r.ending, o.Topic)
-		err = errors.Join(err, r.store.RunTimers(r.ending, r.withinBudget(o)))
+		err = errors.Join(err, owner.Inside(r.store).RunTimers(r.ending, r.withinBudget(o)))
 		if r.ending.Err() != nil {
 			return
 		}

@@ -40,7 +40,7 @@ func (r *Registry) check(name string) (id checkpoint.TopicID, err error) {
 	first := topic.Partition{Topic: name}
 	switch {
 	case !found:
-		return id, fmt.Errorf("%w: create the topic first, with CleanupCompact", catalog.ErrUnknownPartition)
+		return id, fmt.Errorf("%w: create the topic first, with CleanupCompact; on a follower, wait until the leader has done that", catalog.ErrUnknownPartition)
 	case first.Internal():
 		return id, catalog.ErrInternalTopic
 	case len(info.Partitions) < info.Total:

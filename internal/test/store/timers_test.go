@@ -885,3 +885,12 @@ func TestTimers_Backup(t *testing.T) {
 		b.wantDue("before", "after")
 	})
 }
+
+func TestTimers_ErrorIsLogged(t *testing.T) {
+	var logged bytes.Buffer
+	s := newStore(t, 1, oncelog.Options{Logger: slog.New(slog.NewTextHandler(&logged, nil)), Manual: true})
+	wantIs(t, s.RunTimers(t.Context(), oncelog.TimerOptions{Topic: "t", To: "missing"}), oncelog.ErrUnknownPartition)
+	if got := logged.String(); !strings.Contains(got, "RunTimers") || !strings.Contains(got, "missing") {
+		t.Errorf("the log does not name the call and the topic:\n%s", got)
+	}
+}
