@@ -89,6 +89,10 @@
 //
 //	TMPDIR=DIR go test -run '^$' -bench . -benchtime 1x ./internal/test/stalls
 //
+// The rates just below and above each threshold of the write and read paths:
+//
+//	TMPDIR=DIR go test -run '^$' -bench . -benchtime 5x ./internal/test/thresholds
+//
 // The library on a modelled NVMe server with 32 cores:
 //
 //	make bench-model
