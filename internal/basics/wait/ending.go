@@ -73,9 +73,7 @@ func (e *Ending) Expire(cause error) {
 	if isClosed(e.Done()) {
 		return
 	}
-	expired, cancel := context.WithCancelCause(context.Background())
-	cancel(cause)
-	e.end(expired)
+	e.end(cause)
 }
 
 // Settle makes later calls of Expire do nothing.
@@ -113,14 +111,19 @@ func (e *Ending) AfterFunc(f func()) (stop func() bool) {
 
 func (s *endingState) endWithParent() { s.end(nil) }
 
-func (s *endingState) end(expired context.Context) {
+// end ends the context with the cause of Expire, or with its parent if that is nil.
+func (s *endingState) end(cause error) {
 	s.mu.Lock()
-	if s.hasEnded || (s.isSettled && expired != nil) {
+	if s.hasEnded || (s.isSettled && cause != nil) {
 		s.mu.Unlock()
 		return
 	}
 	s.hasEnded = true
-	s.expired = expired
+	if cause != nil {
+		expired, cancel := context.WithCancelCause(context.Background())
+		cancel(cause)
+		s.expired = expired
+	}
 	if done := s.channel.value(); done != nil {
 		close(done)
 	}
