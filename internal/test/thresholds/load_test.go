@@ -123,7 +123,11 @@ func (s *side) fill(b *testing.B, index int) {
 // round returns the bytes in a second.
 func (s *side) round(b *testing.B) float64 {
 	ctx := b.Context()
-	must(b, bench.PrepareRound(s.dir, roundBytes)) // Cold memory would limit both sides alike, and so hide a cliff.
+	// Cold memory would limit both sides alike, and so hide a cliff. With os durability the sync of the preparation
+	// would do the same, because it write-protects the mapped write buffer.
+	if !s.os {
+		must(b, bench.PrepareRound(s.dir, roundBytes))
+	}
 	var isOver atomic.Bool
 	defer time.AfterFunc(roundTime, func() { isOver.Store(true) }).Stop()
 	var total atomic.Int64
