@@ -81,6 +81,10 @@
 //
 //	make bench-raft DIR=DIR
 //
+// A table, compared with Pebble and bbolt that follow a changelog:
+//
+//	go run -C bench/peers ./lookups -dir DIR
+//
 // Appends with os durability for a minute, and their longest stall:
 //
 //	go run -C bench/peers ./stalls -dir DIR
