@@ -22,6 +22,9 @@ const inProperties = " in the file of --client-config, or in the profile"
 // checkProtocol is the remedy for a port that does not answer as the client expects.
 const checkProtocol = "Check that the port is one for Kafka's clients, and check security.protocol" + inProperties
 
+// checkLeader names the other reason for which a first request gets no answer.
+const checkLeader = "A node of a cluster also closes the connection until it has found a leader, which its /health shows"
+
 // ExplainUnanswered is Explain for the failure of a command's first request, which always gets a remedy. A listener
 // that wants TLS or a password may close the connection, reset it, or stay silent.
 func (f *Flags) ExplainUnanswered(err error) error {
@@ -29,7 +32,7 @@ func (f *Flags) ExplainUnanswered(err error) error {
 	if err == nil || isAnswer || errors.Is(err, context.Canceled) || has[*url.Error](err) || f.remedy(err) != "" {
 		return f.Explain(err)
 	}
-	return fmt.Errorf("%w\n%s", err, checkProtocol)
+	return fmt.Errorf("%w\n%s. %s", err, checkProtocol, checkLeader)
 }
 
 // remedy returns what the user can do about a failed connection or a refusal by ACLs, or "" for other errors.
