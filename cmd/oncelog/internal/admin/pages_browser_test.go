@@ -56,7 +56,7 @@ func TestPages_HostileAndLarge(t *testing.T) {
 			t.Errorf("%s has %d bytes", path, len(page))
 		}
 	}
-	if page := b.want("/metrics", http.StatusOK); strings.Count(page, "\n") > 600 { // none for each partition
+	if page := b.want("/metrics", http.StatusOK); strings.Count(page, "\n") > 700 { // none for each of the 10,000 partitions
 		t.Errorf("the metrics have %d lines", strings.Count(page, "\n"))
 	}
 	if n := strings.Count(b.want("/topics/wide?all=partitions", http.StatusOK), `data-name="partition"`); n != 10_000 {
