@@ -45,7 +45,9 @@ func TestNode_StopsInHiddenDirectory(t *testing.T) {
 func TestNode_ServesWhenDirectoryIsBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, l := filepath.Join(t.TempDir(), "data"), &quietListener{closed: make(chan struct{})}
-		node := must(cluster.Open(dir, cluster.Options{Peers: map[int32]string{0: l.Addr().String()}, Listener: l}))
+		o := cluster.Options{Peers: map[int32]string{0: l.Addr().String()}, Listener: l}
+		o.Store.ErasureTime = time.Hour // An erasure needs a new file of the Raft log, without which the node stops at once.
+		node := must(cluster.Open(dir, o))
 		defer node.Close(context.Background())
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -72,6 +74,8 @@ func TestNode_ServesWhenDirectoryIsBack(t *testing.T) {
 			t.Errorf("the node has led %d times: %v", terms, err)
 		}
 		time.Sleep(time.Second) // After a failure, the directory may still be away.
-		check(node.Close(t.Context()))
+		if err := node.Close(t.Context()); err != nil {
+			t.Errorf("Close returns %v", err)
+		}
 	})
 }
