@@ -30,7 +30,7 @@ func locationOf(info fs.FileInfo) location {
 }
 
 var errMoved = errors.New("the directory was moved, removed or taken over while it was open, or another volume has taken its path: " +
-	"close it, and open it where it is now")
+	"put it back, or close it and open it where it is now")
 
 // BeginTenure returns the Tenure of the directory of a lock file that the caller has locked. It returns nil if the
 // file system keeps its locks elsewhere.
