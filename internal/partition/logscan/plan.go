@@ -277,9 +277,13 @@ func (p *planner) assertNotCrossing(b batch.Batch) {
 	isProven := (s.Clean || s.isPointOwn()) && point > s.Points.LogStart
 	isLast := p.walk.i == len(p.Listing.Segments)-1
 	isUncleaned := (isLast || s.Gaps.None()) && max(s.Gaps.Rewritten, s.Gaps.CompactedTo) <= point
-	if isProven && isUncleaned && from < min(point, b.BaseOffset()) && b.NextOffset() > point {
-		invariant.Check(false, "%s: recovery accepts offset %d after %d, across the recovery point %d", s.Dir, b.BaseOffset(), from, point)
+	crosses := from < min(point, b.BaseOffset()) && b.NextOffset() > point
+	if !isProven || !isUncleaned || !crosses {
+		return
 	}
+	// The cleaner of a running store may have passed the point since a reader of its directory has read that.
+	rewritten, _ := ReadRewritten(s.FS, s.Dir) // CheckCrossing has returned the error.
+	invariant.Check(rewritten > point, "%s: recovery accepts offset %d after %d, across the recovery point %d", s.Dir, b.BaseOffset(), from, point)
 }
 
 // Damage implements Visitor.
