@@ -153,8 +153,9 @@ func TestTwoPhase_PreparedOutlastsMaintenanceAndCopies(t *testing.T) {
 		})
 		w.replaceDisks()
 		i.db.Commit(i.owner, i.id)
-		i.resolveLast()
-		w.sleep(30 * time.Second) // the database names the last committed transaction for ever
+		last := i.resolveLast()
+		w.must(last.call("close", func(*oncelog.Store) error { return last.producer.Close(ctx) })) // An open producer would keep its id.
+		w.sleep(30 * time.Second)                                                                  // the database names the last committed transaction for ever
 		i.resolveLast()
 		m.check()
 	})
