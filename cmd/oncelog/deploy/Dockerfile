@@ -14,7 +14,7 @@ RUN go mod download
 COPY . .
 RUN CGO_ENABLED=0 go build -trimpath -pgo=cmd/oncelog/deploy/bench.pgo -ldflags=-s -o /oncelog ./cmd/oncelog && mkdir /empty
 WORKDIR /closed
-RUN install -d -m 700 data var/lib/kafka/data tmp/kafka-logs tmp/kraft-combined-logs bitnami/kafka/data kafka/data
+RUN mkdir -p -m 700 data var/lib/kafka/data tmp/kafka-logs tmp/kraft-combined-logs bitnami/kafka/data kafka/data
 
 FROM scratch
 COPY --from=build /oncelog /oncelog

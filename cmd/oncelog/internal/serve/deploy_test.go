@@ -101,7 +101,7 @@ func TestDeploy_ClosedDirectories(t *testing.T) {
 	}
 	image, err := os.ReadFile("../../deploy/Dockerfile")
 	mustSucceed(t, err)
-	closed := strings.Fields(regexp.MustCompile(`install -d -m 700 .*`).FindString(string(image)))
+	closed := strings.Fields(regexp.MustCompile(`mkdir -p -m 700 .*`).FindString(string(image)))
 	for _, dir := range append(slices.Collect(maps.Values(kafkaVolumes)), "/data") {
 		if !slices.Contains(closed, dir[1:]) {
 			t.Errorf("the image leaves %s open", dir)
