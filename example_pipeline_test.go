@@ -216,8 +216,7 @@ func ExampleStore_RunPipeline_deduplicate() {
 	store := must(oncelog.Open("data", oncelog.Options{FS: oncelog.NewMemFS()}))
 	defer store.Close(ctx)
 	check(store.CreateTopic(ctx, "requests", oncelog.TopicConfig{}))
-	forADay := oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact | oncelog.CleanupDelete, RetentionAge: 24 * time.Hour, SegmentAge: time.Hour}
-	check(store.CreateTopic(ctx, "accepted", forADay))
+	check(store.CreateTopic(ctx, "accepted", oncelog.TopicConfig{}))
 	check(store.CreateTopic(ctx, "dead", oncelog.TopicConfig{}))
 	sendPairs(ctx, store, "requests", "r1=10", "r2=ten", "r1=10")
 	check(deduplicate(ctx, store))
@@ -236,18 +235,22 @@ func ExampleStore_RunPipeline_deduplicate() {
 	// dead: r2=ten
 }
 
-// deduplicate has one worker, so it finds a repeated id in any partition. Its output is also its table, and the retention
-// of that topic decides how long an id is remembered.
+// deduplicate has one worker, so it finds a repeated id in any partition. The retention of its table decides how long an id
+// is remembered.
 func deduplicate(ctx context.Context, store *oncelog.Store) error {
-	o := oncelog.PipelineOptions{Group: "deduplicate", Topic: "requests", Tables: []string{"accepted"}, StopAtEnd: true}
+	forADay := oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact | oncelog.CleanupDelete, RetentionAge: 24 * time.Hour, SegmentAge: time.Hour}
+	if err := store.EnsureTopic(ctx, "seen", forADay); err != nil {
+		return err
+	}
+	o := oncelog.PipelineOptions{Group: "deduplicate", Topic: "requests", Tables: []string{"seen"}, StopAtEnd: true}
 	return store.RunPipeline(ctx, o, func(ctx context.Context, request *oncelog.Record, out *oncelog.Output) error {
 		if _, err := amountOf(request); err != nil { // Returning it would stop the pipeline here for good.
 			return out.Send("dead", deadLetter(request, err))
 		}
-		if first, err := out.Get("accepted", request.Key); err != nil || first != nil {
+		if seen, err := out.Get("seen", request.Key); err != nil || seen != nil {
 			return err
 		}
-		return out.Put("accepted", request.Key, request.Value)
+		return errors.Join(out.Put("seen", request.Key, []byte{}), out.Send("accepted", oncelog.Message{Key: request.Key, Value: request.Value}))
 	})
 }
 

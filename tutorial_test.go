@@ -153,10 +153,9 @@ func TestExamples_TakeAnyRecord(t *testing.T) {
 	}{{addUp, "payments", "totals"}, {deduplicate, "requests", "accepted"}} {
 		ctx := t.Context()
 		store := must(oncelog.Open("data", oncelog.Options{FS: oncelog.NewMemFS(), Direct: true}))
-		for _, topic := range []string{example.input, "dead"} {
+		for _, topic := range []string{example.input, "accepted", "dead"} {
 			check(store.CreateTopic(ctx, topic, oncelog.TopicConfig{}))
 		}
-		check(store.CreateTopic(ctx, "accepted", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
 		for _, m := range append(bad, oncelog.Message{Key: key, Value: amount}) {
 			var w batch.Builder
 			o := batch.Plain
