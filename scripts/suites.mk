@@ -95,7 +95,7 @@ test-sql: ## test package sqltx against PostgreSQL and SQLite, which are install
 	@scripts/install-databases.sh
 	$(GO) test -C $(DATABASES) -vet=off -tags '$(DATABASE_TAGS)' -parallel 8 ./...
 
-test-arm64: ## the tests that depend on the architecture, for arm64, in emulation
+test-arm64: ## the quick tests of the engine and the crash model for arm64, in emulation
 	@GO="$(GO)" ./scripts/arm64.sh "$(TAGS)"
 
 portable: ## compile for macOS, Windows and arm64, and test the portable file layer on this machine
@@ -239,8 +239,8 @@ release-check: ## run the suites of a release that have not passed on this commi
 	@GO="$(GO)" exec scripts/release-check.sh $(SUITES)
 
 # The compiler is faster with fewer collections.
-release: ## archives for Linux, macOS and Windows in bin/release; then try the one for this machine
+release: ## archives for Linux, macOS and Windows in bin/release, built with the newest patch of Go; then try the one for this machine
 	VERSION=$$($(GO) run -buildvcs=true ./cmd/oncelog version | cut -d ' ' -f 2 | sed 's/^v//') COMMIT_DATE=$$(git log -1 --format=%cI) \
 		COMMIT_SECONDS=$$(git log -1 --format=%ct) TZ=UTC GOGC=400 GOMEMLIMIT=2GiB \
-		scripts/tools.sh goreleaser release --clean --config cmd/oncelog/deploy/goreleaser.yaml $(if $(PUBLISH),,--snapshot)
+		GO="$(GO)" scripts/newest-go.sh scripts/tools.sh goreleaser release --clean --config cmd/oncelog/deploy/goreleaser.yaml $(if $(PUBLISH),,--snapshot)
 	GO="$(GO)" scripts/check-archives.sh bin/release

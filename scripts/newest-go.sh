@@ -1,0 +1,36 @@
+#!/usr/bin/env bash
+# Runs a command with the newest patch release of the installed series of Go, which has the security fixes of the
+# standard library. The go command downloads it like a module. If that is forbidden or fails, the command runs with the
+# installed Go. It then says which Go it was, and why it may not be the newest.
+#
+#   scripts/newest-go.sh COMMAND...
+#
+# GOTOOLCHAIN=local forbids the search. GOTOOLCHAIN=go1.26.8 selects that release, for example to repeat a build.
+set -euo pipefail
+
+[[ $# -gt 0 ]] || { echo "newest-go: name a command" >&2; exit 2; }
+go=${GO:-go}
+version=$("$go" env GOVERSION)
+setting=$("$go" env GOTOOLCHAIN)
+series=$(grep -oE '[0-9]+\.[0-9]+' <<<"$version" | head -n 1)
+
+doubt=
+if [[ $setting != *auto ]]; then
+	doubt="GOTOOLCHAIN is $setting"
+elif ! newest=go$("$go" list -m -f '{{.Version}}' "go@$series"); then
+	doubt="the releases of Go could not be listed"
+elif ! GOTOOLCHAIN=$newest "$go" version >/dev/null; then
+	doubt="$newest could not be downloaded"
+else
+	version=$newest
+	export GOTOOLCHAIN=$newest
+fi
+
+"$@"
+
+if [[ -z $doubt ]]; then
+	echo "Built with $version, the newest patch release of Go $series."
+else
+	echo "Warning: built with $version, which may not be the newest patch release, because $doubt." >&2
+	echo "Before you publish the result, check that Go $series has no later security fixes." >&2
+fi
