@@ -11,7 +11,7 @@ deploy=cmd/oncelog/deploy
 
 rm -rf "$to"
 mkdir -p "$to"
-cp -R --parents LICENSE README.md CHANGELOG.md CONTRIBUTING.md docs \
+cp -R --parents LICENSE README.md CHANGELOG.md CONTRIBUTING.md docs broker/differences.md \
 	"$deploy"/{Dockerfile,compose.yaml,compose-cluster.yaml,oncelog.service,oncelog.socket,alerts.yaml,kubernetes} "$to"
 sed -i "s|context: \.\./\.\./\.\.$|context: \${CLONE:?set it to the path or the git URL of a clone}|" "$to/$deploy"/compose*.yaml
 # The manual names these files by their paths in the repository. deploy/ has them under shorter paths.

@@ -42,7 +42,7 @@ type history struct {
 	kafka, ours *side
 	keys        int
 	// aligned is set if only a transaction that begins a segment outlasts that segment. Otherwise oncelog
-	// cleans farther than Kafka: see testdata/differences.md.
+	// cleans farther than Kafka: see broker/differences.md.
 	aligned bool
 
 	sequences [historyProducers]int32

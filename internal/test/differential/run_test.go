@@ -14,7 +14,7 @@ import (
 	"github.com/oncelog/oncelog/internal/test/replay"
 )
 
-const intendedFile = "../../../testdata/differences.md"
+const intendedFile = "../../../broker/differences.md"
 
 // startLocal starts a broker within the process, with the profile of the run and a change to it.
 func startLocal(t *testing.T, change func(*broker.Options)) *replay.Local {

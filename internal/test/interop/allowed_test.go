@@ -8,12 +8,12 @@ import (
 	"testing"
 )
 
-// testdata/differences.md lists the allowed differences from Kafka, and the test
+// broker/differences.md lists the allowed differences from Kafka, and the test
 // reads them from there. The table has the columns kind, where, Kafka, oncelog and
 // reason. This test uses the rows whose "where" begins with "interop", followed by
 // patterns of partitions.
 const (
-	differencesFile    = "../../../testdata/differences.md"
+	differencesFile    = "../../../broker/differences.md"
 	differencesHeading = "## Files and the engine"
 	differencesWhere   = "interop"
 )
@@ -82,7 +82,7 @@ func (a *differencesAllowed) check(t *testing.T) {
 	}
 	for kind, n := range used {
 		if n == 0 {
-			t.Errorf("testdata/differences.md allows the difference %s, but it does not occur", kind)
+			t.Errorf("broker/differences.md allows the difference %s, but it does not occur", kind)
 		}
 	}
 }

@@ -110,7 +110,7 @@ func (p *comparison) lists() {
 			got, err = timeOffset(p.log.OffsetForTime(q.Query, isolation))
 		}
 		if kind := p.kind(q, got); err == nil && got != want && kind != "" && p.allowed.allow(kind, p.tp.String()) {
-			p.c.add("offsets by time that differ as testdata/differences.md allows: "+kind, 1)
+			p.c.add("offsets by time that differ as broker/differences.md allows: "+kind, 1)
 			continue
 		}
 		if err != nil || got != want {

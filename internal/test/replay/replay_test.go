@@ -21,11 +21,11 @@ const (
 	recordingsVariable = "ONCELOG_CONVERSATIONS"
 )
 
-const intendedFile = "../../../testdata/differences.md"
+const intendedFile = "../../../broker/differences.md"
 
 // TestReplay replays all recordings of Kafka. Every response of the store must equal that
 // of Kafka in its errors, offsets, epochs and frontiers, except for the differences that
-// testdata/differences.md lists.
+// broker/differences.md lists.
 func TestReplay(t *testing.T) {
 	root, other := recordings, os.Getenv(recordingsVariable)
 	if other != "" {

@@ -11,7 +11,7 @@ import (
 )
 
 // The differences from Kafka that these tests allow are listed in
-// testdata/differences.md. The tests read them from there.
+// broker/differences.md. The tests read them from there.
 
 const differencesHeading = "## Files and the engine"
 
@@ -35,13 +35,13 @@ type differences struct {
 // where has a function and patterns of partitions.
 func readDifferences(t testing.TB) *differences {
 	t.Helper()
-	b, err := os.ReadFile("../../../testdata/differences.md")
+	b, err := os.ReadFile("../../../broker/differences.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, section, ok := strings.Cut(string(b), differencesHeading)
 	if !ok {
-		t.Fatalf("testdata/differences.md has no section %q", differencesHeading)
+		t.Fatalf("broker/differences.md has no section %q", differencesHeading)
 	}
 	section, _, _ = strings.Cut(section, "\n## ")
 	d := &differences{}
@@ -52,12 +52,12 @@ func readDifferences(t testing.TB) *differences {
 		}
 		const columns = 5
 		if len(cells) != columns+2 {
-			t.Fatalf("testdata/differences.md: want %d columns: %s", columns, line)
+			t.Fatalf("broker/differences.md: want %d columns: %s", columns, line)
 		}
 		kind := strings.Trim(strings.TrimSpace(cells[1]), "`")
 		where := strings.Fields(strings.NewReplacer("`", "", ",", " ").Replace(cells[2]))
 		if kind == "" || len(where) < 2 {
-			t.Fatalf("testdata/differences.md: want a kind, and a function with partitions: %s", line)
+			t.Fatalf("broker/differences.md: want a kind, and a function with partitions: %s", line)
 		}
 		if !slices.Contains(functions, where[0]) {
 			continue
@@ -98,7 +98,7 @@ func (d *differences) check(t testing.TB) {
 	t.Helper()
 	for _, r := range d.rows {
 		if r.used == 0 {
-			t.Errorf("testdata/differences.md allows the difference %s in %s for %s, but it does not occur", r.kind, r.function, r.pattern)
+			t.Errorf("broker/differences.md allows the difference %s in %s for %s, but it does not occur", r.kind, r.function, r.pattern)
 			continue
 		}
 		t.Logf("%6d × difference %s in %s for %s", r.used, r.kind, r.function, r.pattern)
