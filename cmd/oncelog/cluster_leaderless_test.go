@@ -1,6 +1,8 @@
 package main
 
 import (
+	"bytes"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -28,4 +30,30 @@ func TestCluster_TopicListWithoutLeader(t *testing.T) {
 	s.serve(1, threeNodes)
 	s.want(0, outdated, "topic list --timeout 2m --server HOST:19091")
 	s.want(0, outdated, "topic list --server HOST:19092,HOST:19091,HOST:19093")
+}
+
+func TestCluster_ConsumeWaitsForALeader(t *testing.T) {
+	sample.Slow(t)
+	s := newSite(t)
+	for node := 1; node <= 3; node++ {
+		s.serve(node, threeNodes)
+	}
+	s.want(0, "", "cluster status --wait --timeout 2m --server HOST:19091")
+	s.want(0, "created", "topic create orders --server HOST:19091")
+	s.produce(1, "apples")
+	s.page(1, "", "orders")
+	s.stop(2, syscall.SIGKILL)
+	s.stop(3, syscall.SIGKILL)
+	s.page(1, "health", "^503")
+
+	const consume = "consume --topic orders --format %v --server HOST:19091 --timeout "
+	var out bytes.Buffer
+	status := make(chan int, 1)
+	go func() { status <- run(s.expand(consume+"2m"), &out, &out) }()
+	s.want(2, `did not answer within 3s \(--timeout\)`, consume+"3s")
+
+	s.serve(2, threeNodes)
+	if got := <-status; got != 0 || !strings.Contains(out.String(), "apples") {
+		t.Errorf("after the majority has returned, consume ends with the status %d:\n%s", got, &out)
+	}
 }

@@ -5,13 +5,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math"
+	"net"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -29,7 +33,7 @@ func (r *remoteConsumer) assign(ctx context.Context) error {
 	var partitions []listedPartition
 	err := r.broker.Within(ctx, func(ctx context.Context) error {
 		for _, name := range r.source.topics {
-			more, err := r.listPartitions(ctx, name)
+			more, err := r.awaitPartitions(ctx, name)
 			if err != nil {
 				return err
 			}
@@ -122,6 +126,29 @@ func (r *remoteConsumer) rangeOf(ctx context.Context, p listedPartition) (unprin
 		at = found.Offset
 	}
 	return unprinted{at, r.endOf(end)}, nil
+}
+
+// leaderPause is the time between two requests for the offsets of a partition without a leader.
+const leaderPause = 250 * time.Millisecond
+
+// awaitPartitions repeats listPartitions until ctx ends, if a partition has no leader. The client library does not wait
+// for one. Until there is one, the nodes may also close their connections or be down.
+func (r *remoteConsumer) awaitPartitions(ctx context.Context, name string) ([]listedPartition, error) {
+	partitions, err := r.listPartitions(ctx, name)
+	if !errors.Is(err, kerr.LeaderNotAvailable) {
+		return partitions, err
+	}
+	for isOutage(err) && wait.Sleep(ctx, leaderPause) == nil {
+		partitions, err = r.listPartitions(ctx, name)
+	}
+	return partitions, err
+}
+
+// isOutage reports whether a request has failed for lack of a leader or a connection.
+func isOutage(err error) bool {
+	isLeaderless := errors.Is(err, kerr.LeaderNotAvailable) || errors.Is(err, kerr.NotLeaderForPartition)
+	_, isNetwork := errors.AsType[*net.OpError](err)
+	return isLeaderless || isNetwork || errors.Is(err, io.EOF)
 }
 
 // listPartitions returns the partitions of a topic that --partition selects.
