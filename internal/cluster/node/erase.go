@@ -12,8 +12,8 @@ import (
 // index, and deletes all earlier files.
 //
 // The log also keeps a link to each removed segment to which an entry refers. A segment with deleted records may be
-// removed or rewritten much later, so the store first ends the appends to it. The erasure then covers all entries that
-// refer to it, and no link outlasts it. A second erasure after the rewrite would come too late.
+// removed or rewritten much later, so the store offers no further portion of it. The erasure then covers all entries
+// that refer to it, and no link outlasts it. A second erasure after the rewrite would come too late.
 //
 // By default a removal waits up to 3 s for its erasure, which waits up to 10 s for a member that has just gone down.
 // That leaves 2 s of the promised 15 s for the work.
@@ -43,10 +43,9 @@ type erasure struct {
 
 // removalWatch asks the loop for an erasure after the store has removed records, at most once in the interval.
 type removalWatch struct {
-	at       time.Time // of startup or of the last attempt, which the other fields describe
+	at       time.Time // of startup or of the last request, which the other fields describe
 	store    *opening
 	removals int64
-	isOpen   bool // a segment with deleted records may still take appends
 }
 
 // look counts a newly opened store as a removal too, because the one before it may have left some.
@@ -55,17 +54,10 @@ func (w *removalWatch) look(n *Node, o *opening) {
 	// A copy can replace records too. The log may get those only later, while it catches up with the store.
 	removals := o.Removals() + h.copies + h.heals
 	isNew := o != w.store || removals != w.removals
-	isDue := isNew || w.isOpen
 	now := n.tasks.now()
 	interval, _ := n.erasureTimes()
-	if !isDue || now.Sub(w.at) < interval {
-		return
-	}
-	leave := n.tasks.alone()
-	err := o.RollDeleted(o.ctx) // The store reports a failure when its own erasure meets it.
-	leave()
-	*w = removalWatch{at: now, store: o, removals: removals, isOpen: err != nil}
-	if isNew || err == nil { // After a failure the files of the log are erased now, and the links after a later attempt.
+	if isNew && now.Sub(w.at) >= interval {
+		*w = removalWatch{at: now, store: o, removals: removals}
 		n.hold(func(h *holding) { h.erasures++ })
 	}
 }

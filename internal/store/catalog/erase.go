@@ -99,24 +99,6 @@ func (c *Catalog) Erase(ctx context.Context) {
 // state topic. It begins at 0 with each opening.
 func (c *Catalog) Removals() int64 { return c.eraser.requests.Load() }
 
-// RollDeleted ends the appends to all segments that have deleted records, and waits until a leader has proposed their
-// batches. With the cleaner disabled it does nothing, because those records are not erased.
-func (m *Member) RollDeleted(ctx context.Context) error {
-	c := m.c
-	if c.o.Compaction.Disabled {
-		return nil
-	}
-	var due []*log.Log
-	for _, p := range c.all() {
-		if isShortened(p) && own(p.log).TakesAppendsBelow(p.log.Frontiers().LogStart) {
-			due = append(due, p.log)
-		}
-	}
-	errs := make([]error, len(due))
-	c.o.each(len(due), func(i int) { errs[i] = due[i].Roll() })
-	return errors.Join(append(errs, c.journal().Flush(ctx))...)
-}
-
 // ErasuresWaiting returns the number of partitions whose deleted records stay in a segment until the disk has more space.
 func (c *Catalog) ErasuresWaiting() int { return int(c.eraser.waits.count.Load()) }
 

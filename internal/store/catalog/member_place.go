@@ -34,11 +34,18 @@ func (m *Member) Portions(entries [][]byte, least int64) (portions []quorum.Port
 		all[i].Size += int64(len(f.Batches))
 	})
 	for _, p := range slices.DeleteFunc(all, func(p placed) bool { return p.Size < least }) {
-		if own(p.log).PrepareStore(p.segment, &p.Portion) {
+		if !m.awaitsErasure(p) && own(p.log).PrepareStore(p.segment, &p.Portion) {
 			portions = append(portions, m.counted(p.Portion))
 		}
 	}
 	return portions
+}
+
+// awaitsErasure reports whether the segment of a portion has deleted records, so that the eraser will soon replace it.
+// No new entry may refer to such a segment, because the Raft log would keep a link to it after its own erasure. Rolling
+// the segment instead would cost several syncs for each partition of each removal, also without any large portion.
+func (m *Member) awaitsErasure(p placed) bool {
+	return p.segment < p.log.Frontiers().LogStart && !m.c.o.Compaction.Disabled
 }
 
 // counted returns a portion that counts as written once when its segment has taken it.

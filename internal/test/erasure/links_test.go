@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/cluster/replica"
 	"github.com/oncelog/oncelog/internal/test/sample"
 )
@@ -48,5 +49,23 @@ func TestLinks_AreFoundAndCounted(t *testing.T) {
 
 		r.pass(promised - 5*time.Second)
 		check("after the erasure", false)
+	})
+}
+
+// A roll takes several syncs for each partition, which delay all producers. The store rolls once in five seconds to
+// rewrite a segment. The erasures of the Raft log are more frequent, and must avoid links without further rolls.
+func TestLinks_CostNoRolls(t *testing.T) {
+	sample.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		const rewrites = 12
+		r := start(t, combination{setting: setting{nodes: 3}, load: load{value: "small"}})
+		r.isLoaded = true
+		r.eachSecond = func(s *oncelog.Store) error { return deleteBelow(r.ctx, s, events, -1) }
+		r.pass(rewrites * 5 * time.Second)
+		for _, m := range r.running() {
+			if rolls := m.store().Metrics().Rolls; rolls == 0 || rolls > rewrites {
+				t.Errorf("%s has rolled %d segments, want 1 to %d", m, rolls, rewrites)
+			}
+		}
 	})
 }
