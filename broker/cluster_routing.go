@@ -70,7 +70,7 @@ func (r *routing) refuse(req kmsg.Request) (answer reply, done bool) {
 	r.closes = r.how.place == atLeader
 	if r.how == forMetadata {
 		authorizes := c.isCurrent() || c.acls.Exempt(c.client.user)
-		if (r.wouldMislead(req) && !acceptsOutdated(req)) || (!authorizes && listsTopics(req)) {
+		if r.wouldMislead(req) || (!authorizes && listsTopics(req)) {
 			return hangUpQuietly, true
 		}
 		if authorizes {
@@ -83,7 +83,8 @@ func (r *routing) refuse(req kmsg.Request) (answer reply, done bool) {
 
 // wouldMislead reports whether a client is better off without the metadata of this node, which has no leader.
 //
-// Clients replace their brokers by those of the response, so a partial list is worse than none.
+// Clients replace their brokers by those of the response, so a partial list is worse than none. That holds for the
+// commands too, because scripts repeat one until it succeeds, to wait for a cluster that is starting.
 //
 // A node that has not been confirmed since its start may have missed any change of the topics. A client would keep the
 // id of a deleted topic, or spread its keys over too few partitions. So the node describes no topic, just as a broker of
@@ -96,7 +97,7 @@ func (r *routing) wouldMislead(req kmsg.Request) bool {
 	}
 	m, isMetadata := req.(*kmsg.MetadataRequest)
 	onlyBrokers := isMetadata && len(m.Topics) == 0 && !asksForAll(m)
-	return !onlyBrokers && r.cluster.lease.confirmed.Load() == nil
+	return !onlyBrokers && !acceptsOutdated(req) && r.cluster.lease.confirmed.Load() == nil
 }
 
 // acceptsOutdated reports whether a request asks for what the node has, however old that is.

@@ -24,12 +24,13 @@ func TestCluster_TopicListWithoutLeader(t *testing.T) {
 	s.stop(2, syscall.SIGKILL)
 	s.stop(3, syscall.SIGKILL)
 	s.page(1, "health", "^503")
-	s.want(0, outdated, "topic list --server HOST:19091")
-
-	s.stop(1, syscall.SIGKILL)
-	s.serve(1, threeNodes)
 	s.want(0, outdated, "topic list --timeout 2m --server HOST:19091")
 	s.want(0, outdated, "topic list --server HOST:19092,HOST:19091,HOST:19093")
+
+	// Scripts repeat the command to wait for a cluster, so it fails while a node has met no other.
+	s.stop(1, syscall.SIGKILL)
+	s.serve(1, threeNodes)
+	s.want(2, "until it has found a leader", "topic list --server HOST:19091")
 }
 
 func TestCluster_ConsumeWaitsForALeader(t *testing.T) {

@@ -7,8 +7,8 @@ const (
 	// StatusTag is a tagged field of DescribeQuorum. If the request has it, the response has a
 	// cluster.Status in it, as JSON.
 	StatusTag = 10_000
-	// OutdatedTag is an empty tagged field of Metadata. If the request has it, a node without a leader answers
-	// with the brokers and topics that it knows, even if it has just started.
+	// OutdatedTag is an empty tagged field of Metadata. If the request has it, a node without a leader describes
+	// the topics that it has, even if no leader has confirmed it since its start.
 	OutdatedTag = 10_000
 	// Feature is the name of the feature level in ApiVersions and UpdateFeatures.
 	Feature = "oncelog.cluster.version"
