@@ -2,6 +2,7 @@ package reference
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -88,7 +89,7 @@ func (r *Results) Lead() string {
 				continue
 			}
 			row.Unit = "" // The sentence has it.
-			figures := strings.NewReplacer("{}", row.format(row.Values[0]), "{share}", t.share(&row), "{hardware}", r.Benchmark(t.Benchmark).Hardware)
+			figures := strings.NewReplacer("{}", row.format(row.Values[0]), "{share}", t.share(&row))
 			p.text(figures.Replace(row.Lead))
 		}
 	}
@@ -105,6 +106,9 @@ func (t *Table) share(row *Row) string {
 	return fmt.Sprintf("%.0f%%", 100*ours/theirs)
 }
 
+// processorNumbers matches the family, model and stepping of a processor, which only the page of benchmarks shows.
+var processorNumbers = regexp.MustCompile(` \(family [^)]*\)`)
+
 // Headlines returns the README's table for the library and its chart for the broker, with the paragraphs around them.
 func (r *Results) Headlines() string {
 	head := []string{"Measurement", "Command"}
@@ -118,7 +122,8 @@ func (r *Results) Headlines() string {
 		}
 	}
 	p := &page{}
-	p.text(strings.ReplaceAll(r.Machine, "{}", r.hardware()))
+	hardware := processorNumbers.ReplaceAllString(r.hardware(), "")
+	p.text(strings.ReplaceAll(r.Machine, "{}", hardware))
 	p.table(head, lines, 2)
 	p.text(r.Setup)
 	p.text("![Bar charts of the broker's results](docs/images/benchmarks.svg)")

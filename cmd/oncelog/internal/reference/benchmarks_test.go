@@ -8,10 +8,10 @@ import (
 
 const savedResults = `{"machine": "On {}.", "setup": "Before.", "caveats": "After.", "columns": ["ours", "theirs", "tuned"],
 	"benchmarks": [
-	{"name": "a", "seconds": 1, "version": "v1", "hardware": "a Z80", "flush_ms": 0.2, "steps": [{"commands": ["run 1", "run 2"]}]},
-	{"name": "other", "seconds": 1, "version": "v1", "hardware": "a Z80", "flush_ms": 0.2}], "tables": [
+	{"name": "a", "seconds": 1, "version": "v1", "hardware": "a Z80 (family 1, stepping 2)", "flush_ms": 0.2, "steps": [{"commands": ["run 1", "run 2"]}]},
+	{"name": "other", "seconds": 1, "version": "v1", "hardware": "a Z80 (family 1, stepping 2)", "flush_ms": 0.2}], "tables": [
 	{"title": "A", "method": "x", "benchmark": "a", "columns": ["ours", "theirs"], "sides": ["o", "t"], "rows": [
-		{"name": "rate", "unit": "/s", "values": [1234567, 81.5], "headline": "higher", "command": "run", "lead": "{} a second, {share}, on {hardware}.",
+		{"name": "rate", "unit": "/s", "values": [1234567, 81.5], "headline": "higher", "command": "run", "lead": "{} a second, {share}.",
 			"reference": "raw"},
 		{"name": "raw", "unit": "/s", "values": [5000000, 90]},
 		{"name": "detail", "unit": "ms", "values": [1, 2]}]},
@@ -25,11 +25,11 @@ func TestPage_RatiosAndCommands(t *testing.T) {
 	}
 	page := r.Page()
 	for text, want := range map[string]int{
-		"| Measurement | tuned | other | Ratio | ours |":          1,
-		"| memory | 200 MiB | 7 MiB | 0.5× (0.4–0.75) | 50 MiB |": 1,
-		"from v1, on a Z80, with flushes of 0.2 ms.":              1,
-		"```sh\nrun 1\nrun 2\n```":                                1,
-		"`make bench-publish ONLY=a`":                             2,
+		"| Measurement | tuned | other | Ratio | ours |":                    1,
+		"| memory | 200 MiB | 7 MiB | 0.5× (0.4–0.75) | 50 MiB |":           1,
+		"from v1, on a Z80 (family 1, stepping 2), with flushes of 0.2 ms.": 1,
+		"```sh\nrun 1\nrun 2\n```":                                          1,
+		"`make bench-publish ONLY=a`":                                       2,
 	} {
 		if got := strings.Count(page, text); got != want {
 			t.Errorf("the page has %q %d times, want %d:\n%s", text, got, want, page)
@@ -37,7 +37,6 @@ func TestPage_RatiosAndCommands(t *testing.T) {
 	}
 }
 
-// TestHeadlines_ColumnsOfSeveralRuns checks that each value lands in the bar of its name.
 func TestPage_NewTableWaitsForItsRun(t *testing.T) {
 	r, err := ReadResults([]byte(savedResults))
 	if err != nil {
@@ -54,12 +53,13 @@ func TestPage_NewTableWaitsForItsRun(t *testing.T) {
 	}
 }
 
+// TestHeadlines_ColumnsOfSeveralRuns checks that each value lands in the bar of its name.
 func TestHeadlines_ColumnsOfSeveralRuns(t *testing.T) {
 	r, err := ReadResults([]byte(savedResults))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := r.Lead(); got != "\n1,234,567 a second, 25%, on a Z80.\n" {
+	if got := r.Lead(); got != "\n1,234,567 a second, 25%.\n" {
 		t.Errorf("the first figure is %q", got)
 	}
 	const want = `

@@ -107,8 +107,8 @@ type Row struct {
 	Headline string `json:"headline,omitempty"`
 	// Command is set for a row of the README's table, and measures it. All such rows must have the same columns.
 	Command string `json:"command,omitempty"`
-	// Lead is a paragraph for the beginning of the README, in which {} stands for the first value, {hardware} for the
-	// machine, and {share} for the percentage that this value is of the one in the row with the name Reference.
+	// Lead is a paragraph for the beginning of the README, in which {} stands for the first value, and {share} for the
+	// percentage that this value is of the one in the row with the name Reference.
 	Lead      string `json:"lead,omitempty"`
 	Reference string `json:"reference,omitempty"`
 }
