@@ -31,7 +31,7 @@ type truncation struct {
 // Truncate removes the records from offset on, and returns when that is durable. The indexes, the leader
 // epochs, the producer state and the transactions return to their state at that offset. At or beyond the log
 // end, Truncate removes only the leader epochs that have no batch. If compaction has left a gap before offset, the log
-// ends where that gap begins, as it would after a restart.
+// ends where that gap begins, as it would after a restart, and a high watermark in the gap falls to that end.
 //
 // Appends wait meanwhile. An append that is removed before it was durable returns ErrTruncated.
 //
