@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
 # Runs tests for arm64 ("make test-arm64"), natively on an arm64 machine and otherwise
-# in the user-mode emulation of qemu. It tests the packages that handle bytes and
-# atomics but do no disk I/O, and the crash model with 1000 fixed and HISTORIES (500)
-# random histories.
+# in the user-mode emulation of qemu. It runs the quick tests of the engine, and the
+# crash model with 1000 fixed and HISTORIES (500) random histories.
 #
 #   scripts/arm64.sh TAGS
 #
@@ -15,7 +14,13 @@ cd "$(dirname "$0")/.."
 go=${GO:-go}
 tags=$1
 histories=${HISTORIES:-500}
-packages=(internal/basics/claim internal/basics/crc32c batch index internal/partition/checkpoint internal/partition/producerstate internal/partition/topic internal/partition/wal internal/partition/wal/buffer internal/partition/wal/journal)
+packages=(./internal/test/store ./log ./txn . ./batch ./index ./internal/store/catalog ./internal/basics/{claim,crc32c}
+	./internal/partition/{checkpoint,producerstate,topic,wal,wal/buffer,wal/journal})
+
+# These tests cause a fault in a mapped file. The emulator does not report its address reliably, so the code cannot
+# recognize its own mapping.
+faulting=(TemporaryFileFails Slots_{DeviceFull,CutOnFullDevice,TruncatedFile} {Value,Batch,Header}Faults OutlivesAFault
+	FaultOfTheProgram Scan_{FileIsCut,DeviceFails} UsedOutsideOfView AppendReplica_FromView EndsBeforeLostMarker)
 
 # find_emulator prints the path of the emulator.
 find_emulator() { command -v qemu-aarch64-static || command -v qemu-aarch64; }
@@ -26,21 +31,20 @@ install_emulator() {
 		exit 2
 	fi
 	echo "== install qemu-user-static"
-	apt-get -qq update
-	DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends qemu-user-static >/dev/null
+	flock --close /var/lib/apt apt-get -qq update
+	DEBIAN_FRONTEND=noninteractive flock --close /var/lib/apt apt-get -qq install -y --no-install-recommends qemu-user-static >/dev/null
 }
 
 exec_flags=()
 if [[ $("$go" env GOHOSTARCH) != arm64 ]]; then
 	find_emulator >/dev/null || install_emulator
-	# The emulator reports the address 0 for a fault in a mapped file, so the code cannot recognize its own mapping.
-	exec_flags=(-exec "$(find_emulator)" -skip TemporaryFileFails)
+	exec_flags=(-exec "$(find_emulator)" -skip "$(IFS='|' && echo "${faulting[*]}")")
 fi
 export GOARCH=arm64 CGO_ENABLED=0
 
 run() { "$go" test -count=1 -tags "$tags" -timeout 20m "${exec_flags[@]}" "$@"; }
 
 echo "== packages"
-run "${packages[@]/#/./}"
+run -short "${packages[@]}"
 echo "== the crash model"
 run -v -run '^TestHistories$' ./internal/test/sim -sim.histories="$histories"
