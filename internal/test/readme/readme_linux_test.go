@@ -1,6 +1,7 @@
 package readme
 
 import (
+	"bytes"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -24,7 +25,7 @@ var (
 	varying = regexp.MustCompile(`serves \S+ on \S+, ready in \S+ Acknowledged records survive (?:power loss|.* ends with the machine or container)\.`)
 )
 
-// TestReadme runs every command of the README, except the block of TestReadme_GitURL.
+// TestReadme runs every command of the README, except the blocks of TestReadme_GitURL.
 func TestReadme(t *testing.T) {
 	s := newShell(t)
 	blocks, err := tutorial.Blocks(readme, "sh")
@@ -90,7 +91,7 @@ func TestMake_ListsTargets(t *testing.T) {
 	}
 }
 
-// TestReadme_GitURL gets the library from a local repository, which git uses in place of the README's host.
+// TestReadme_GitURL gets the library and the command from a local repository, which git uses in place of the README's host.
 func TestReadme_GitURL(t *testing.T) {
 	if !*full {
 		t.Skip("it fills a module cache of its own; run make test-readme")
@@ -103,7 +104,16 @@ func TestReadme_GitURL(t *testing.T) {
 		"insteadOf = https://"+gitHost+"/team/oncelog\ninsteadOf = https://"+gitHost+"/team/oncelog.git\n"), 0o644))
 	env := strings.Split(s.run("go env GOMODCACHE GOPROXY GOFLAGS"), "\n")
 	s.env = append(s.env, "GIT_CONFIG_GLOBAL="+config, "GOMODCACHE="+t.TempDir(), "GOPROXY=file://"+env[0]+"/cache/download,"+env[1], "GOFLAGS=-modcacherw "+env[2])
-	s.depend(blocks[slices.IndexFunc(blocks, func(block string) bool { return strings.Contains(block, gitHost) })])
+	blocks = slices.DeleteFunc(blocks, func(block string) bool { return !strings.Contains(block, gitHost) })
+	if len(blocks) != 2 {
+		t.Fatalf("the README has %d blocks with %s, want one for the library and one for the command", len(blocks), gitHost)
+	}
+	s.depend(blocks[0])
+
+	s.dir = t.TempDir()
+	if got := s.run(blocks[1] + `"$GOBIN/oncelog" version`); !strings.HasPrefix(got, "oncelog v") {
+		t.Errorf("the installed command prints %q", got)
+	}
 }
 
 // depend creates a module next to the clone, with the program of the library tutorial. It runs commands
@@ -150,6 +160,7 @@ func TestManual_NeedsNothingPublished(t *testing.T) {
 				return err
 			}
 			text, err := fs.ReadFile(root, name)
+			text, _, _ = bytes.Cut(text, []byte("\n## Publish a release\n")) // This last section is for the owner.
 			if found := published.Find(text); found != nil {
 				t.Errorf("%s has %q, but oncelog is not published", name, found)
 			}
