@@ -87,13 +87,18 @@ func (b *backup) run(ctx context.Context) error {
 func (b *backup) checkPlace() {
 	warnIfVolatile(b.Stderr, b.to)
 	copied, err := b.fs.Stat(b.to)
-	if err != nil || b.dir == "" {
-		return
-	}
-	source, err := b.fs.Stat(b.dir)
-	if err == nil && catalog.IsClosed(source.Mode()) && !catalog.IsClosed(copied.Mode()) {
+	if err == nil && !catalog.IsClosed(copied.Mode()) && b.wantsClosed() {
 		ui.Note(b.Stderr, "other users can read %s, because its permissions cannot be changed; close it, or a directory above it", b.to)
 	}
+}
+
+// wantsClosed reports whether the copy should be closed to other users. That of a peer always should.
+func (b *backup) wantsClosed() bool {
+	if b.dir == "" {
+		return true
+	}
+	source, err := b.fs.Stat(b.dir)
+	return err == nil && catalog.IsClosed(source.Mode())
 }
 
 // warnIfVolatile warns if a store that a command has written ends with the machine or container.
