@@ -39,15 +39,20 @@ func (h held) ReleaseSlots() error {
 // errSegmentsKept reports that segments below the log start cannot be removed now.
 var errSegmentsKept = errors.New("segments below the log start stay while the disk is full")
 
+// TakesAppendsBelow reports whether the active segment has offsets below start.
+func (h held) TakesAppendsBelow(start int64) bool {
+	segments := h.log.view.Load().segments
+	return segments[len(segments)-1].Base < start
+}
+
 // SealDeleted ends the appends to the segments that have records below start, and makes them durable, so
 // that they can be removed or replaced.
 func (h held) SealDeleted(ctx context.Context, start int64) error {
 	l := h.log
-	v := l.view.Load()
-	if v.segments[0].Base >= start {
+	if l.view.Load().segments[0].Base >= start {
 		return nil
 	}
-	if v.segments[len(v.segments)-1].Base < start {
+	if h.TakesAppendsBelow(start) {
 		if err := l.Roll(); err != nil {
 			return err
 		}

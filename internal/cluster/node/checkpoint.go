@@ -19,6 +19,7 @@ const (
 func (n *Node) keepCheckpoints() {
 	last := n.tasks.now()
 	removals := removalWatch{at: last}
+	var rolls rollWatch
 	for ok := true; ok; ok = n.tasks.sleep(n.keeping, checkInterval) {
 		free := n.measureSpace()
 		n.hold(func(h *holding) { h.free = free })
@@ -30,6 +31,7 @@ func (n *Node) keepCheckpoints() {
 			n.ranFull.Store(true)
 		}
 		removals.look(n, o)
+		rolls.look(n, o)
 		interval := cmp.Or(n.o.Store.CheckpointInterval, checkpointInterval)
 		p, h := n.shared()
 		if refuses := o.IsFull(); refuses != h.refuses {

@@ -62,6 +62,21 @@ func (w *removalWatch) look(n *Node, o *opening) {
 	}
 }
 
+// rollWatch ends the segments whose deleted records keep bulk data from being written once. It does so at most once in
+// eraseIntervalMin, so that a client that deletes after each batch does not get a segment for each.
+type rollWatch struct{ notBefore time.Time }
+
+func (w *rollWatch) look(n *Node, o *opening) {
+	now := n.tasks.now()
+	if now.Before(w.notBefore) || !o.NeedsRolls() {
+		return
+	}
+	w.notBefore = now.Add(eraseIntervalMin)
+	leave := n.tasks.alone()
+	o.RollForPortions()
+	leave()
+}
+
 // erasureTimes divides the time within which the store promises to erase a record. A removal waits for the interval
 // until an erasure begins, and that erasure waits for a member that is down until it has been absent for long.
 //

@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"slices"
+	"sync"
 
 	"github.com/oncelog/oncelog/internal/partition/quorum"
 	"github.com/oncelog/oncelog/log"
@@ -34,7 +35,9 @@ func (m *Member) Portions(entries [][]byte, least int64) (portions []quorum.Port
 		all[i].Size += int64(len(f.Batches))
 	})
 	for _, p := range slices.DeleteFunc(all, func(p placed) bool { return p.Size < least }) {
-		if !m.awaitsErasure(p) && own(p.log).PrepareStore(p.segment, &p.Portion) {
+		if m.awaitsErasure(p) {
+			m.unplaced.add(p.log)
+		} else if own(p.log).PrepareStore(p.segment, &p.Portion) {
 			portions = append(portions, m.counted(p.Portion))
 		}
 	}
@@ -42,10 +45,55 @@ func (m *Member) Portions(entries [][]byte, least int64) (portions []quorum.Port
 }
 
 // awaitsErasure reports whether the segment of a portion has deleted records, so that the eraser will soon replace it.
-// No new entry may refer to such a segment, because the Raft log would keep a link to it after its own erasure. Rolling
-// the segment instead would cost several syncs for each partition of each removal, also without any large portion.
+// No new entry may refer to such a segment, because the Raft log would keep a link to it after its own erasure.
 func (m *Member) awaitsErasure(p placed) bool {
 	return p.segment < p.log.Frontiers().LogStart && !m.c.o.Compaction.Disabled
+}
+
+// unplaced has the logs whose portions were left out because of awaitsErasure. Only those are rolled, because rolling
+// every segment with deleted records would cost several syncs for each partition of each removal.
+type unplaced struct {
+	mu   sync.Mutex
+	logs map[*log.Log]bool
+}
+
+func (u *unplaced) add(l *log.Log) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.logs == nil {
+		u.logs = map[*log.Log]bool{}
+	}
+	u.logs[l] = true
+}
+
+// take returns the logs, and forgets them.
+func (u *unplaced) take() map[*log.Log]bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	logs := u.logs
+	u.logs = nil
+	return logs
+}
+
+// NeedsRolls reports whether Portions has left out a portion because its segment has deleted records.
+func (m *Member) NeedsRolls() bool {
+	m.unplaced.mu.Lock()
+	defer m.unplaced.mu.Unlock()
+	return len(m.unplaced.logs) > 0
+}
+
+// RollForPortions begins a new segment in each log whose deleted records keep its portions from being written once.
+func (m *Member) RollForPortions() {
+	logs := m.unplaced.take()
+	var due []*log.Log
+	for _, p := range m.c.all() {
+		if logs[p.log] && own(p.log).TakesAppendsBelow(p.log.Frontiers().LogStart) {
+			due = append(due, p.log)
+		}
+	}
+	m.c.o.each(len(due), func(i int) {
+		_ = due[i].Roll() // The eraser rolls this segment too, and reports a failure that lasts.
+	})
 }
 
 // counted returns a portion that counts as written once when its segment has taken it.

@@ -53,7 +53,7 @@ func TestLinks_AreFoundAndCounted(t *testing.T) {
 }
 
 // A roll takes several syncs for each partition, which delay all producers. The store rolls once in five seconds to
-// rewrite a segment. The erasures of the Raft log are more frequent, and must avoid links without further rolls.
+// rewrite a segment. The erasures of the Raft log are more frequent, and must roll no partition that has only small batches.
 func TestLinks_CostNoRolls(t *testing.T) {
 	sample.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -65,6 +65,28 @@ func TestLinks_CostNoRolls(t *testing.T) {
 		for _, m := range r.running() {
 			if rolls := m.store().Metrics().Rolls; rolls == 0 || rolls > rewrites {
 				t.Errorf("%s has rolled %d segments, want 1 to %d", m, rolls, rewrites)
+			}
+		}
+	})
+}
+
+// No entry may refer to a segment with deleted records. Large batches get a new one without waiting for the rewrite.
+func TestLinks_LargeBatchesAreSoonWrittenOnceAgain(t *testing.T) {
+	sample.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		r := start(t, combination{setting: setting{nodes: 3}, load: load{value: large}})
+		r.isLoaded = true
+		r.pass(promised)
+		r.deleteBelow(events, 1)
+		r.pass(time.Second)
+		before := map[*machine]int64{}
+		for _, m := range r.running() {
+			before[m] = m.store().Metrics().WrittenOnceBytes
+		}
+		r.pass(time.Second)
+		for _, m := range r.running() {
+			if m.store().Metrics().WrittenOnceBytes == before[m] {
+				t.Errorf("%s writes nothing once a second after a deletion", m)
 			}
 		}
 	})
