@@ -48,10 +48,11 @@ func (c *consumer) runRemote(ctx context.Context) (err error) {
 		options = append(options, r.group.options()...)
 		options = append(options, kgo.MetadataMaxAge(listEvery))
 	}
-	if r.client, err = c.broker.Connect(ctx, options...); err != nil {
+	untilLeft, leave := c.broker.Membership()
+	if r.client, err = c.broker.Connect(ctx, append(options, untilLeft)...); err != nil {
 		return err
 	}
-	defer r.client.CloseAllowingRebalance()
+	defer leave(r.client)
 	r.admin = kadm.NewClient(r.client)
 	r.scanner = client.Scanner{Flags: &c.broker, Client: r.client, Isolation: c.isolation}
 	if err = r.assign(ctx); err == nil {

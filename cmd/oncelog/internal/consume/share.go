@@ -78,13 +78,14 @@ func (c *consumer) runShare(ctx context.Context, places bool) (err error) {
 // join prints records as a member of the group.
 func (s *shareConsumer) join(ctx context.Context) (err error) {
 	s.feed = newShareFeed(s.max)
-	options := append(s.feed.options(), kgo.ShareGroup(s.shareGroup), kgo.ConsumeTopics(s.source.topics...),
+	untilLeft, leave := s.broker.Membership()
+	options := append(s.feed.options(), untilLeft, kgo.ShareGroup(s.shareGroup), kgo.ConsumeTopics(s.source.topics...),
 		kgo.ShareAckCallback(s.acknowledged), kgo.FetchMaxWait(shareWait))
 	s.broker.Observe(s.answers.observe)
 	if s.member, err = s.broker.Client(options...); err != nil {
 		return err
 	}
-	defer s.member.Close() // which releases the records that were not accepted
+	defer leave(s.member) // which releases the records that were not accepted
 	return s.printAll(ctx)
 }
 
