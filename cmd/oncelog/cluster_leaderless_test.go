@@ -9,8 +9,8 @@ import (
 	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
-func TestCluster_TopicListWithoutLeader(t *testing.T) {
-	sample.Slow(t)
+// siteWithOrders returns three nodes, the first of which knows the topic orders with two partitions.
+func siteWithOrders(t *testing.T) *site {
 	s := newSite(t)
 	for node := 1; node <= 3; node++ {
 		s.serve(node, threeNodes)
@@ -18,12 +18,23 @@ func TestCluster_TopicListWithoutLeader(t *testing.T) {
 	s.want(0, "", "cluster status --wait --timeout 2m --server HOST:19091")
 	s.want(0, "created", "topic create orders --partitions 2 --server HOST:19091")
 	s.page(1, "", "orders")
-	s.want(0, `^TOPIC.*\norders +2 +3 `, "topic list --server HOST:19091")
+	return s
+}
 
-	const outdated = `(?s)may be outdated.*\norders +2 +3 `
+// loseMajority kills the nodes 2 and 3, and waits until node 1 has noticed it.
+func (s *site) loseMajority() {
 	s.stop(2, syscall.SIGKILL)
 	s.stop(3, syscall.SIGKILL)
 	s.page(1, "health", "^503")
+}
+
+func TestCluster_TopicListWithoutLeader(t *testing.T) {
+	sample.Slow(t)
+	s := siteWithOrders(t)
+	s.want(0, `^TOPIC.*\norders +2 +3 `, "topic list --server HOST:19091")
+
+	const outdated = `(?s)may be outdated.*\norders +2 +3 `
+	s.loseMajority()
 	s.want(0, outdated, "topic list --timeout 2m --server HOST:19091")
 	s.want(0, outdated, "topic list --server HOST:19092,HOST:19091,HOST:19093")
 
@@ -35,17 +46,9 @@ func TestCluster_TopicListWithoutLeader(t *testing.T) {
 
 func TestCluster_ConsumeWaitsForALeader(t *testing.T) {
 	sample.Slow(t)
-	s := newSite(t)
-	for node := 1; node <= 3; node++ {
-		s.serve(node, threeNodes)
-	}
-	s.want(0, "", "cluster status --wait --timeout 2m --server HOST:19091")
-	s.want(0, "created", "topic create orders --server HOST:19091")
+	s := siteWithOrders(t)
 	s.produce(1, "apples")
-	s.page(1, "", "orders")
-	s.stop(2, syscall.SIGKILL)
-	s.stop(3, syscall.SIGKILL)
-	s.page(1, "health", "^503")
+	s.loseMajority()
 
 	const consume = "consume --topic orders --format %v --server HOST:19091 --timeout "
 	var out bytes.Buffer
