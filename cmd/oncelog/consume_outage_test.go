@@ -57,9 +57,8 @@ func (l *outageListener) Close() error {
 	return l.second.Close()
 }
 
-// shopWithOutage returns a broker with the records a and b, whose outage begins at the first request of a kind, and
-// ends by itself after some time.
-func shopWithOutage(t *testing.T, at kmsg.Key, length time.Duration) (shop, *outageListener) {
+// shopWithOutage returns a broker with the records a and b, whose outage begins at the first request of a kind.
+func shopWithOutage(t *testing.T, at kmsg.Key) (shop, *outageListener) {
 	ports, err := port.Reserve(1)
 	noError(t, err)
 	l := &outageListener{}
@@ -67,15 +66,27 @@ func shopWithOutage(t *testing.T, at kmsg.Key, length time.Duration) (shop, *out
 	noError(t, err)
 	l.ended, l.finish = context.WithCancel(context.Background())
 	o := broker.Options{Listener: failingListener{l, func(key kmsg.Key) bool {
-		if key == at && !l.begun.Load() {
+		if key == at {
 			l.begin()
-			time.AfterFunc(length, l.end)
 		}
 		return l.begun.Load() && l.ended.Err() == nil
 	}}}
 	s := shop{t, "--server=" + brokertest.StartWith(t, "", o, "orders").Addr()}
 	s.want(0, "", "produce WHERE --topic orders", s.save("a\nb\n"))
 	return s, l
+}
+
+// outageEnder is a standard error that ends an outage when the command reports it.
+type outageEnder struct {
+	text   strings.Builder
+	outage *outageListener
+}
+
+func (w *outageEnder) Write(b []byte) (int, error) {
+	if strings.Contains(string(b), "trying again") {
+		w.outage.end()
+	}
+	return w.text.Write(b)
 }
 
 func TestConsume_GroupOutlastsRefusedConnections(t *testing.T) {
@@ -85,22 +96,30 @@ func TestConsume_GroupOutlastsRefusedConnections(t *testing.T) {
 	for _, at := range []kmsg.Key{kmsg.JoinGroup, kmsg.OffsetFetch, kmsg.OffsetCommit} {
 		t.Run(at.Name(), func(t *testing.T) {
 			t.Parallel()
-			s, outage := shopWithOutage(t, at, 3*time.Second)
-			var stdout, stderr strings.Builder
+			s, outage := shopWithOutage(t, at)
+			var stdout strings.Builder
+			stderr := outageEnder{outage: outage}
 			status := run(strings.Fields(consume+"--timeout 5m "+s.where), &stdout, &stderr)
-			if status != 0 || stdout.String() != "ab" || !outage.begun.Load() {
-				t.Fatalf("exit status %d, want 0 and the records a and b after an outage:\n%s\n%s", status, &stdout, &stderr)
+			if status != 0 || stdout.String() != "ab" || !strings.Contains(stderr.text.String(), "trying again") {
+				t.Fatalf("exit status %d, want 0, the records a and b, and a note:\n%s\n%s", status, &stdout, &stderr.text)
 			}
 			s.offsets("billing", "2")
 		})
 	}
-	t.Run("until the timeout", func(t *testing.T) {
-		t.Parallel()
-		s, _ := shopWithOutage(t, kmsg.JoinGroup, time.Hour)
-		began := time.Now()
-		s.want(2, "(--timeout)", consume+"--timeout 3s WHERE")
-		if took := time.Since(began); took > 35*time.Second { // The client library tries for 45 seconds.
-			t.Errorf("the command has ended after %v, because it has waited to leave the group", took)
-		}
-	})
+}
+
+func TestConsume_EndsWithoutLeavingAnUnreachedGroup(t *testing.T) {
+	sample.Slow(t)
+	t.Parallel()
+	for group, at := range map[string]kmsg.Key{"--group": kmsg.JoinGroup, "--share-group": kmsg.ShareFetch} {
+		t.Run(at.Name(), func(t *testing.T) {
+			t.Parallel()
+			s, _ := shopWithOutage(t, at)
+			began := time.Now()
+			s.want(2, "(--timeout)", "consume --topic orders --timeout 3s WHERE "+group+" billing")
+			if took := time.Since(began); took > 35*time.Second { // The client library tries for 45 seconds.
+				t.Errorf("the command has ended after %v, because it has waited to leave the group", took)
+			}
+		})
+	}
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"iter"
 	"maps"
-	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -34,7 +33,8 @@ type membership struct {
 	served  bool                      // it had partitions at some time
 	printed map[topic.Partition]int64 // the next offsets that are not committed yet
 
-	unreached error // why the coordinator cannot be reached; nil once it has answered
+	coordinator *coordinatorWatch
+	unreached   error // why the coordinator cannot be reached; nil once it has answered
 
 	mu      sync.Mutex
 	changes []func()
@@ -43,7 +43,7 @@ type membership struct {
 // options returns the options of a client that is a member once it is given a topic.
 func (m *membership) options() []kgo.Opt {
 	return []kgo.Opt{kgo.ConsumerGroup(m.groupName), kgo.Balancers(kgo.RangeBalancer(), kgo.CooperativeStickyBalancer()),
-		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(), kgo.RequireStableFetchOffsets(),
+		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(), kgo.RequireStableFetchOffsets(), kgo.WithHooks(m.coordinator),
 		kgo.OnPartitionsAssigned(m.assigned), kgo.AdjustFetchOffsetsFn(m.placed), kgo.OnPartitionsRevoked(m.revoked), kgo.OnPartitionsLost(m.revoked)}
 }
 
@@ -137,20 +137,19 @@ func isRefusal(err error) bool {
 	return errors.Is(err, kerr.GroupAuthorizationFailed) || errors.Is(err, kerr.InconsistentGroupProtocol) || errors.Is(err, kerr.InvalidGroupID)
 }
 
-// isUnreached reports whether a connection was refused, or closed before its first response. The client
-// can give up at once then, although a node that stops does both, and another node soon takes over.
-func isUnreached(err error) bool {
-	failed, isNetwork := errors.AsType[*net.OpError](err)
-	_, closed := errors.AsType[*kgo.ErrFirstReadEOF](err)
-	return closed || isNetwork && failed.Op == "dial"
-}
-
-// noteUnreached records such an error, and prints the first one of each outage.
+// noteUnreached records why the coordinator cannot be reached, and prints the first reason of each outage. It is silent
+// with --follow, which waits without a limit.
 func (m *membership) noteUnreached(err error) {
-	if m.unreached == nil {
+	if m.unreached == nil && !m.follow {
 		m.note("group %q: %v; trying again for up to %v", m.groupName, err, m.broker.Timeout)
 	}
 	m.unreached = err
+}
+
+// endOutage records that the coordinator has answered.
+func (m *membership) endOutage() {
+	m.unreached = nil
+	_ = m.coordinator.take() // This failure is older than the answer.
 }
 
 func (m *membership) later(change func()) {
@@ -159,7 +158,7 @@ func (m *membership) later(change func()) {
 	m.changes = append(m.changes, change)
 }
 
-// settle applies the changes of the assignment.
+// settle applies the changes of the assignment, and reports an outage of the coordinator.
 func (m *membership) settle() {
 	m.mu.Lock()
 	changes := m.changes
@@ -167,6 +166,9 @@ func (m *membership) settle() {
 	m.mu.Unlock()
 	for _, change := range changes {
 		change()
+	}
+	if err := m.coordinator.take(); err != nil {
+		m.noteUnreached(err)
 	}
 }
 
@@ -180,7 +182,7 @@ func (m *membership) assigned(_ context.Context, _ *kgo.Client, partitions map[s
 			m.note("group %q has assigned no partitions to this consumer yet", m.groupName)
 		}
 		m.joined, m.awaited, m.served = true, n, m.served || n > 0
-		m.unreached = nil
+		m.endOutage()
 	})
 }
 
@@ -248,7 +250,7 @@ func (m *membership) commit(ctx context.Context) error {
 	clear(m.printed)
 	err := m.broker.Within(context.WithoutCancel(ctx), func(ctx context.Context) error {
 		for {
-			err := m.send(ctx, offsets)
+			err := m.sendWatched(ctx, offsets)
 			if m.follow || !isUnreached(err) {
 				return err
 			}
@@ -259,7 +261,7 @@ func (m *membership) commit(ctx context.Context) error {
 		}
 	})
 	if err == nil {
-		m.unreached = nil
+		m.endOutage()
 		return nil
 	}
 	err = fmt.Errorf("commit the offsets of group %q: %w; the last records may be read again", m.groupName, err)
@@ -272,6 +274,20 @@ func (m *membership) commit(ctx context.Context) error {
 
 // commitPause is the time between two attempts to reach the coordinator.
 const commitPause = 250 * time.Millisecond
+
+// sendWatched calls send, and meanwhile reports an outage of the coordinator.
+func (m *membership) sendWatched(ctx context.Context, offsets map[string]map[int32]kgo.EpochOffset) error {
+	sent := make(chan error)
+	go func() { sent <- m.send(ctx, offsets) }()
+	for {
+		select {
+		case err := <-sent:
+			return err
+		case err := <-m.coordinator.failed:
+			m.noteUnreached(err)
+		}
+	}
+}
 
 // send commits offsets once.
 func (m *membership) send(ctx context.Context, offsets map[string]map[int32]kgo.EpochOffset) (err error) {

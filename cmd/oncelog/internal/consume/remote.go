@@ -44,7 +44,8 @@ func (c *consumer) runRemote(ctx context.Context) (err error) {
 		kgo.ConsumeResetOffset(kgo.NoResetOffset()),
 	}
 	if c.groupName != "" {
-		r.group = &membership{remoteConsumer: r, printed: map[topic.Partition]int64{}}
+		r.group = &membership{remoteConsumer: r, printed: map[topic.Partition]int64{}, coordinator: newCoordinatorWatch()}
+		c.broker.Observe(r.group.coordinator.observe)
 		options = append(options, r.group.options()...)
 		options = append(options, kgo.MetadataMaxAge(listEvery))
 	}
