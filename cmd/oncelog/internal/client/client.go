@@ -24,7 +24,6 @@ import (
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
-	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/cluster/member"
 )
 
@@ -75,27 +74,6 @@ func (f *Flags) Available() bool {
 // Connect returns a client that a broker has answered. Close it.
 func (f *Flags) Connect(ctx context.Context, more ...kgo.Opt) (*kgo.Client, error) {
 	return f.connect(ctx, (*kgo.Client).Ping, more...)
-}
-
-// leaveGrace is how long a member tries to leave its group if a broker cannot be reached.
-const leaveGrace = 3 * time.Second
-
-// Membership returns an option for a client that may join a group, and the function that closes that client. The client
-// library would otherwise try to reach a stopped broker for a whole session, whatever --timeout says, and also after Ctrl-C.
-func (f *Flags) Membership() (option kgo.Opt, leave func(*kgo.Client)) {
-	life, end := context.WithCancel(context.Background())
-	giveUpIfUnreached := func() {
-		for wait.Sleep(life, leaveGrace) == nil {
-			if len(f.causes.unreached(leaveGrace)) > 0 {
-				end()
-			}
-		}
-	}
-	return kgo.WithContext(life), func(client *kgo.Client) {
-		defer end()
-		go giveUpIfUnreached()
-		client.CloseAllowingRebalance()
-	}
 }
 
 // pinger sends the first request of a client.

@@ -49,8 +49,8 @@ func (c *consumer) runRemote(ctx context.Context) (err error) {
 		options = append(options, r.group.options()...)
 		options = append(options, kgo.MetadataMaxAge(listEvery))
 	}
-	untilLeft, leave := c.broker.Membership()
-	if r.client, err = c.broker.Connect(ctx, append(options, untilLeft)...); err != nil {
+	ofMember, leave := c.broker.Membership()
+	if r.client, err = c.broker.Connect(ctx, append(options, ofMember...)...); err != nil {
 		return err
 	}
 	defer leave(r.client)

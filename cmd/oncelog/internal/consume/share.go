@@ -78,8 +78,9 @@ func (c *consumer) runShare(ctx context.Context, places bool) (err error) {
 // join prints records as a member of the group.
 func (s *shareConsumer) join(ctx context.Context) (err error) {
 	s.feed = newShareFeed(s.max)
-	untilLeft, leave := s.broker.Membership()
-	options := append(s.feed.options(), untilLeft, kgo.ShareGroup(s.shareGroup), kgo.ConsumeTopics(s.source.topics...),
+	options, leave := s.broker.Membership()
+	options = append(options, s.feed.options()...)
+	options = append(options, kgo.ShareGroup(s.shareGroup), kgo.ConsumeTopics(s.source.topics...),
 		kgo.ShareAckCallback(s.acknowledged), kgo.FetchMaxWait(shareWait))
 	s.broker.Observe(s.answers.observe)
 	if s.member, err = s.broker.Client(options...); err != nil {
