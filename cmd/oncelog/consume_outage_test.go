@@ -1,8 +1,12 @@
 package main
 
 import (
+	"bufio"
 	"context"
+	"io"
 	"net"
+	"os"
+	"os/exec"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -121,5 +125,27 @@ func TestConsume_EndsWithoutLeavingAnUnreachedGroup(t *testing.T) {
 				t.Errorf("the command has ended after %v, because it has waited to leave the group", took)
 			}
 		})
+	}
+}
+
+func TestConsume_FollowObeysCtrlCWhileItCannotCommit(t *testing.T) {
+	sample.Slow(t)
+	t.Parallel()
+	s, _ := shopWithOutage(t, kmsg.OffsetCommit)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "oncelog", strings.Fields("consume --topic orders --group billing --from earliest --follow --timeout 5m "+s.where)...)
+	pipe, err := cmd.StderrPipe()
+	noError(t, err)
+	noError(t, cmd.Start())
+
+	stderr := bufio.NewReader(pipe)
+	note, _ := stderr.ReadString('\n')   // Without a line, the check below fails.
+	_ = cmd.Process.Signal(os.Interrupt) // It may have ended.
+	rest, err := io.ReadAll(stderr)
+	noError(t, err)
+	err = cmd.Wait()
+	if err != nil || !strings.Contains(note, "trying again") || !strings.Contains(string(rest), "may be read again") {
+		t.Errorf("the command ends with %v, want success, a note at once, and a warning after Ctrl-C:\n%s%s", err, note, rest)
 	}
 }

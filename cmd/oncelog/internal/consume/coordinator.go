@@ -22,7 +22,7 @@ func isUnreached(err error) bool {
 // returning an error. Connections to other nodes do not hold up the group, so it ignores them.
 type coordinatorWatch struct {
 	node   atomic.Pointer[int32] // nil: no broker has named the coordinator yet
-	failed chan error            // holds the first failure that has not been received
+	failed chan error            // holds a failure of the current outage until it is received
 }
 
 func newCoordinatorWatch() *coordinatorWatch {
@@ -39,20 +39,26 @@ func (w *coordinatorWatch) observe(_ string, response kmsg.Response) {
 	if len(found.Coordinators) > 0 { // from version 4 on
 		node, code = found.Coordinators[0].NodeID, found.Coordinators[0].ErrorCode
 	}
-	if code == 0 {
-		w.node.Store(&node)
+	if code != 0 {
+		return
+	}
+	if former := w.node.Swap(&node); former != nil && *former != node {
+		_ = w.take() // The outage is over.
 	}
 }
 
 // OnBrokerConnect implements kgo.HookBrokerConnect.
 func (w *coordinatorWatch) OnBrokerConnect(broker kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
 	node := w.node.Load()
-	if node == nil || *node != broker.NodeID || !isUnreached(err) {
-		return
-	}
-	select {
-	case w.failed <- err:
-	default:
+	switch {
+	case node == nil || *node != broker.NodeID:
+	case err == nil:
+		_ = w.take() // The outage is over.
+	case isUnreached(err):
+		select {
+		case w.failed <- err:
+		default:
+		}
 	}
 }
 

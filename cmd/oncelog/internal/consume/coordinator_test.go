@@ -41,3 +41,18 @@ func TestCoordinatorWatch_ReportsOnlyTheCoordinator(t *testing.T) {
 		}
 	}
 }
+
+func TestCoordinatorWatch_ForgetsAnOutageThatIsOver(t *testing.T) {
+	for name, end := range map[string]func(*coordinatorWatch){
+		"the coordinator returns": func(w *coordinatorWatch) { w.OnBrokerConnect(kgo.BrokerMetadata{NodeID: 2}, 0, nil, nil) },
+		"another node takes over": func(w *coordinatorWatch) { w.observe("", &kmsg.FindCoordinatorResponse{NodeID: 3}) },
+	} {
+		w := newCoordinatorWatch()
+		w.observe("", &kmsg.FindCoordinatorResponse{NodeID: 2})
+		w.OnBrokerConnect(kgo.BrokerMetadata{NodeID: 2}, 0, nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED})
+		end(w)
+		if err := w.take(); err != nil {
+			t.Errorf("%s, and the watch still reports %v", name, err)
+		}
+	}
+}

@@ -137,19 +137,12 @@ func isRefusal(err error) bool {
 	return errors.Is(err, kerr.GroupAuthorizationFailed) || errors.Is(err, kerr.InconsistentGroupProtocol) || errors.Is(err, kerr.InvalidGroupID)
 }
 
-// noteUnreached records why the coordinator cannot be reached, and prints the first reason of each outage. It is silent
-// with --follow, which waits without a limit.
+// noteUnreached records why the coordinator cannot be reached, and prints the first reason of each outage.
 func (m *membership) noteUnreached(err error) {
-	if m.unreached == nil && !m.follow {
+	if m.unreached == nil {
 		m.note("group %q: %v; trying again for up to %v", m.groupName, err, m.broker.Timeout)
 	}
 	m.unreached = err
-}
-
-// endOutage records that the coordinator has answered.
-func (m *membership) endOutage() {
-	m.unreached = nil
-	_ = m.coordinator.take() // This failure is older than the answer.
 }
 
 func (m *membership) later(change func()) {
@@ -167,6 +160,9 @@ func (m *membership) settle() {
 	for _, change := range changes {
 		change()
 	}
+	if m.follow { // It waits without a limit, so only a commit reports an outage.
+		return
+	}
 	if err := m.coordinator.take(); err != nil {
 		m.noteUnreached(err)
 	}
@@ -182,7 +178,7 @@ func (m *membership) assigned(_ context.Context, _ *kgo.Client, partitions map[s
 			m.note("group %q has assigned no partitions to this consumer yet", m.groupName)
 		}
 		m.joined, m.awaited, m.served = true, n, m.served || n > 0
-		m.endOutage()
+		m.unreached = nil
 	})
 }
 
@@ -237,7 +233,8 @@ func (m *membership) place(tp topic.Partition, committed int64) int64 {
 	return r.next
 }
 
-// commit commits what was printed, after it has left the program. Ctrl-C does not stop it.
+// commit commits what was printed, after it has left the program. Ctrl-C does not stop it while the coordinator
+// can be reached.
 func (m *membership) commit(ctx context.Context) error {
 	defer m.client.AllowRebalance()
 	if len(m.printed) == 0 || m.print.out.Flush() != nil { // the caller reports the output
@@ -248,9 +245,10 @@ func (m *membership) commit(ctx context.Context) error {
 		setByTopic(offsets, tp, kgo.EpochOffset{Epoch: -1, Offset: next})
 	}
 	clear(m.printed)
+	interrupted := ctx.Done()
 	err := m.broker.Within(context.WithoutCancel(ctx), func(ctx context.Context) error {
 		for {
-			err := m.sendWatched(ctx, offsets)
+			err := m.sendWatched(ctx, interrupted, offsets)
 			if m.follow || !isUnreached(err) {
 				return err
 			}
@@ -261,7 +259,7 @@ func (m *membership) commit(ctx context.Context) error {
 		}
 	})
 	if err == nil {
-		m.endOutage()
+		m.unreached = nil
 		return nil
 	}
 	err = fmt.Errorf("commit the offsets of group %q: %w; the last records may be read again", m.groupName, err)
@@ -275,16 +273,34 @@ func (m *membership) commit(ctx context.Context) error {
 // commitPause is the time between two attempts to reach the coordinator.
 const commitPause = 250 * time.Millisecond
 
-// sendWatched calls send, and meanwhile reports an outage of the coordinator.
-func (m *membership) sendWatched(ctx context.Context, offsets map[string]map[int32]kgo.EpochOffset) error {
-	sent := make(chan error)
+// commitGrace is how long --follow goes on with a commit after Ctrl-C, if the coordinator cannot be reached. It lets a
+// cluster elect another leader.
+const commitGrace = 2 * time.Second
+
+// sendWatched calls send, and meanwhile reports an outage of the coordinator. With --follow, it gives up on such a
+// coordinator soon after interrupted is closed.
+func (m *membership) sendWatched(ctx context.Context, interrupted <-chan struct{}, offsets map[string]map[int32]kgo.EpochOffset) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	sent := make(chan error, 1)
 	go func() { sent <- m.send(ctx, offsets) }()
+
+	var hurried <-chan struct{}
+	var expired <-chan time.Time
 	for {
 		select {
 		case err := <-sent:
 			return err
 		case err := <-m.coordinator.failed:
 			m.noteUnreached(err)
+			if m.follow && expired == nil {
+				hurried = interrupted
+			}
+		case <-hurried:
+			hurried = nil
+			expired = time.After(commitGrace)
+		case <-expired:
+			return m.unreached
 		}
 	}
 }
