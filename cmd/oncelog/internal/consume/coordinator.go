@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/internal/basics/wait"
 )
 
 // isUnreached reports whether a connection was refused, or closed before its first response. The client
@@ -55,10 +57,7 @@ func (w *coordinatorWatch) OnBrokerConnect(broker kgo.BrokerMetadata, _ time.Dur
 	case err == nil:
 		_ = w.take() // The outage is over.
 	case isUnreached(err):
-		select {
-		case w.failed <- err:
-		default:
-		}
+		wait.Offer(w.failed, err)
 	}
 }
 
