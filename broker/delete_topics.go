@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"errors"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
@@ -46,7 +48,7 @@ func deleteTopics(c *call, req *kmsg.DeleteTopicsRequest) *kmsg.DeleteTopicsResp
 	}
 	resp, answered := kmsg.NewPtrDeleteTopicsResponse(), map[deletion]bool{}
 	for _, d := range list {
-		if answered[d] || c.alsoByID(d, asked) {
+		if answered[d] {
 			continue
 		}
 		answered[d] = d.valid() // As in Kafka, each invalid entry gets its own answer.
@@ -64,6 +66,9 @@ func deleteTopics(c *call, req *kmsg.DeleteTopicsRequest) *kmsg.DeleteTopicsResp
 		default:
 			err = c.deleteOne(d, asked, &a)
 		}
+		if errors.Is(err, errAnsweredByName) {
+			continue
+		}
 		a.ErrorCode, a.ErrorMessage = refusal.CodeOf(err), message(err)
 		resp.Topics = append(resp.Topics, a)
 	}
@@ -73,15 +78,9 @@ func deleteTopics(c *call, req *kmsg.DeleteTopicsRequest) *kmsg.DeleteTopicsResp
 var errKeepTopics = refusal.New(errorcode.TopicDeletionDisabled,
 	"topics cannot be deleted: the broker has delete.topic.enable=false")
 
-// alsoByID reports whether the request has the id of a named topic too. As in Kafka, it then gets
-// one answer, which refuses both. An entry with both a name and an id is invalid, and names no topic.
-func (c *call) alsoByID(d deletion, asked map[deletion]int) bool {
-	if !d.named || d.id != (oncelog.TopicID{}) {
-		return false
-	}
-	info, err := c.store.Topic(d.name)
-	return err == nil && info.ID != oncelog.TopicID{} && asked[deletion{id: info.ID}] > 0 && c.access.seesTopic(d.name)
-}
+// errAnsweredByName is the result of an id that gets no answer of its own. As in Kafka, a topic that the user may
+// describe and delete gets one answer if it is asked for by name and by id, and that answer refuses both.
+var errAnsweredByName = errors.New("the request has the name of the topic too")
 
 // deleteOne deletes a topic. It adds its name and id to the answer, if the user may know them.
 func (c *call) deleteOne(d deletion, asked map[deletion]int, a *kmsg.DeleteTopicsResponseTopic) error {
@@ -108,8 +107,12 @@ func (c *call) deleteOne(d deletion, asked map[deletion]int, a *kmsg.DeleteTopic
 	if denied != nil {
 		return denied
 	}
-	if a.TopicID = info.ID; !d.named && asked[deletion{named: true, name: name}] > 0 {
+	a.TopicID = info.ID
+	if byID := (deletion{id: info.ID}); d.named && byID.valid() && asked[byID] > 0 {
 		return errTopicTwice
+	}
+	if !d.named && hidden == nil && asked[deletion{named: true, name: name}] == 1 {
+		return errAnsweredByName
 	}
 	return c.metering.mutate(len(info.Partitions), c.version >= deleteTopicsStrict, func() error {
 		defer c.groups.TopicsChanged()
