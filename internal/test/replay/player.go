@@ -241,6 +241,9 @@ func (p *Player) receive(step Object) (Answer, error) {
 		a.To = c.pending[0].step
 	}
 	wait := p.options.Patience
+	if ms, ok := step["within"].(int64); ok && step["receive"] != nil {
+		wait = time.Duration(ms) * time.Millisecond
+	}
 	if step["expect"] == None {
 		wait = 100 * time.Millisecond
 	}
