@@ -28,7 +28,8 @@ type Mem struct {
 	clock func() time.Time
 	place Place
 
-	tuning Tuning
+	tuning  Tuning
+	onEvict func(name string) // may be nil
 
 	windows map[cuttable]*content // the open ones, with their files; nil before SetWindows
 }

@@ -91,6 +91,14 @@ func (f *memFile) blockState(pos, n int64) blockState {
 	return blocksWritten
 }
 
+// OnEvict sets a function that gets the name of a file whenever an eviction drops bytes that the disk lacks. It must not
+// use the Mem. Clones do not inherit it.
+func (m *Mem) OnEvict(f func(name string)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.onEvict = f
+}
+
 // evict implements pageCache. While the file has a window, all its pages count as mapped.
 func (f *memFile) evict(pos, n int64) (err error) {
 	f.mem.mu.Lock()
@@ -102,11 +110,16 @@ func (f *memFile) evict(pos, n int64) (err error) {
 		}
 	}
 	for i := int(pos / pageSize); i < min(pages(min(pos+n, c.size)), len(c.cells)); i++ {
-		if e := &c.cells[i]; i < c.pinned || e.dirty {
+		e := &c.cells[i]
+		if i < c.pinned || e.dirty {
 			err = errPagesStay
-		} else {
-			e.cache, e.owned, e.stale = cutPage(e.disk, cutAt(c.size, i)), false, false
+			continue
 		}
+		stored := cutPage(e.disk, cutAt(c.size, i))
+		if f.mem.onEvict != nil && !equalShared(e.cache, stored) {
+			f.mem.onEvict(f.name)
+		}
+		e.cache, e.owned, e.stale = stored, false, false
 	}
 	return err
 }

@@ -46,18 +46,31 @@ type disk struct {
 	swapSyncs int
 	swapping  bool
 
+	// The pages of a failed sync must leave the cache before they can be written again. A second fault between these
+	// steps loses them, so the history goes on as after a power loss. rewriteAt is the operation that follows the last
+	// such eviction from a segment, and lostPages says that it has failed.
+	rewriteAt int
+	lostPages bool
+
 	headers int64 // writes of the journal's header
 }
 
 func newDisk(mem *vfs.Mem, rng *rand.Rand, now func() time.Time) *disk {
-	d := &disk{rng: rng, failAt: rig.Never}
+	d := &disk{rng: rng, failAt: rig.Never, rewriteAt: rig.Never}
 	var faults []faultfs.Fault
 	for _, effect := range []faultfs.Effect{faultfs.Fail, faultfs.Short, faultfs.Torn, faultfs.Lose, faultfs.LoseLater} {
 		faults = append(faults, d.fault(effect, syscall.EIO), d.fault(effect, syscall.ENOSPC))
 	}
 	d.Disk = rig.NewDisk(mem, rng, now, faults...)
 	d.Died, d.Before = d.died, d.before
+	mem.OnEvict(d.evicted)
 	return d
+}
+
+func (d *disk) evicted(name string) {
+	if strings.HasSuffix(name, ".log") {
+		d.rewriteAt = d.FS.Count()
+	}
 }
 
 // fault returns the planned failure if it has this effect and error, and otherwise one that
@@ -77,14 +90,23 @@ func (d *disk) fault(effect faultfs.Effect, err error) faultfs.Fault {
 }
 
 func (d *disk) hit(op faultfs.Op) bool {
-	d.failed, d.happened, d.happenedAt = true, true, op.N
+	d.failed = true
+	d.happen(op)
 	d.lostLater = d.lostLater || d.failEffect == faultfs.LoseLater
 	d.tailFailed = d.tailFailed || strings.Contains(op.Name, "oncelog.tail")
 	return true
 }
 
-func (d *disk) died(op faultfs.Op) {
+// happen records a failure or a crash at an operation.
+func (d *disk) happen(op faultfs.Op) {
 	d.happened, d.happenedAt = true, op.N
+	if op.N == d.rewriteAt {
+		d.Dead, d.lostPages = true, true
+	}
+}
+
+func (d *disk) died(op faultfs.Op) {
+	d.happen(op)
 	if op.Kind == faultfs.Sync {
 		d.deadAt = op.Name
 	}

@@ -34,7 +34,8 @@
 //   - the log equals the model up to some batch, byte by byte, and that batch is not below
 //     what had to survive the crash;
 //   - that holds too while an opening after a kill syncs behind, whether a sync fails there or has
-//     failed before the kill;
+//     failed before the kill. A second fault between the eviction of that sync's pages and their
+//     next write counts as a power loss;
 //   - what was truncated, deleted, cut or lost never comes back;
 //   - the log start is where it was set, the frontiers match their definitions, and the high
 //     watermark never moves back within a life;

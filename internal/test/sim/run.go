@@ -199,7 +199,8 @@ func (h *history) crash() {
 	first := !h.crashInOpen && unsynced && h.chance(0.5)
 	second := h.crashInOpen
 	h.crashInOpen = first
-	if first || !second && h.chance(0.5) {
+	isKill := first || !second && h.chance(0.5)
+	if isKill && !h.disk.lostPages {
 		h.count.Kills++
 		h.nextLife(lossKill)
 		return
