@@ -20,8 +20,7 @@ type Seaweed struct {
 	Endpoint string // of its S3 API
 
 	filer   string // the URL of its file API, which needs no keys
-	process *os.Process
-	ended   chan struct{}
+	process *serveproc.Process
 }
 
 // ReaderKey is an access key that may only read and list. Its secret is SecretKey.
@@ -56,24 +55,16 @@ func StartSeaweed(dir string) (*Seaweed, error) {
 	for i, service := range []string{"s3", "filer", "master", "volume"} {
 		args = append(args, "-"+service+".port="+portOf(addresses[2*i]), "-"+service+".port.grpc="+portOf(addresses[2*i+1]))
 	}
-	log, err := os.Create(filepath.Join(dir, "weed.log"))
+	cmd := exec.Command(program, args...)
+	cmd.Dir, cmd.Env = dir, []string{"HOME=" + dir, "AWS_EC2_METADATA_DISABLED=true"}
+	log := filepath.Join(dir, "weed.log")
+	process, err := serveproc.Start(cmd, log)
 	if err != nil {
 		return nil, err
 	}
-	defer log.Close()
-	cmd := exec.Command(program, args...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.Env = dir, log, log, []string{"HOME=" + dir, "AWS_EC2_METADATA_DISABLED=true"}
-	serveproc.EndWithParent(cmd)
-	if err := cmd.Start(); err != nil {
-		return nil, err
-	}
-	s := &Seaweed{"http://" + addresses[0], "http://" + addresses[2], cmd.Process, make(chan struct{})}
-	go func() {
-		_ = cmd.Wait() // Close kills it, and await reports an earlier end.
-		close(s.ended)
-	}()
+	s := &Seaweed{"http://" + addresses[0], "http://" + addresses[2], process}
 	if err := s.await(); err != nil {
-		return nil, errors.Join(fmt.Errorf("start SeaweedFS, whose log is %s: %w", log.Name(), err), s.Close())
+		return nil, errors.Join(fmt.Errorf("start SeaweedFS, whose log is %s: %w", log, err), s.Close())
 	}
 	return s, nil
 }
@@ -89,7 +80,7 @@ func (s *Seaweed) await() error {
 			return err
 		}
 		select {
-		case <-s.ended:
+		case <-s.process.Ended():
 			return errors.New("the process has ended")
 		case <-time.After(100 * time.Millisecond):
 		}
@@ -103,10 +94,7 @@ func (s *Seaweed) CreateBucket(name string) error {
 
 // Close kills the server.
 func (s *Seaweed) Close() error {
-	if err := s.process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		return err
-	}
-	<-s.ended
+	s.process.Kill()
 	return nil
 }
 
