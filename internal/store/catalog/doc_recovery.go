@@ -55,7 +55,8 @@ package catalog
 // This applies to every partition that is not recovered, even if it is only missing or unreadable. Startup, Reopen,
 // verify and repair all judge it by that entry, and a backup gets both files. Slots of oncelog.tail from before a
 // reboot are not kept. The recovery point shows a wrong base offset before them just as well. A wrong leader epoch that
-// only such a slot has contradicted is left to the readers from the second startup on.
+// only such a slot has contradicted is left to the readers from the second startup on, and so is a lost first segment
+// that only such a slot has shown.
 //
 // The reverse does not hold: a partition that was accepted can be refused later, because a startup after a crash reads
 // more of its log.

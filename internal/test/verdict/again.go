@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -77,7 +78,7 @@ func (d Directory) StableAfter(seed uint64, events ...Event) error {
 	// A power loss between the startups must not take what the crash before them has left.
 	d = d.clone()
 	d.Mem.WriteBack(vfs.CrashOptions{KeepUnsynced: vfs.KeepAll})
-	r := run{Directory: d, rng: rand.New(rand.NewPCG(seed, 2))}
+	r := run{Directory: d, rng: rand.New(rand.NewPCG(seed, 2)), hadOldSlots: d.hasOldSlots()}
 	for i, e := range append(slices.Clone(events), Kill) {
 		if goOn, err := r.life(e); err != nil {
 			return fmt.Errorf("after %v: %w", events[:i], err)
@@ -88,11 +89,20 @@ func (d Directory) StableAfter(seed uint64, events ...Event) error {
 	return nil
 }
 
+// hasOldSlots reports whether the directory has a write buffer from before a reboot.
+func (d Directory) hasOldSlots() bool {
+	written, err := wal.ReadBoot(d.Mem, d.Dir)
+	place, placeErr := d.Mem.Place(d.Dir)
+	return err == nil && placeErr == nil && written != place.Boot
+}
+
 // run is one call of StableAfter.
 type run struct {
 	Directory
 	rng   *rand.Rand
 	first map[topic.Partition]outcome // nil before the first startup
+
+	hadOldSlots bool // at the first startup
 }
 
 // life opens the directory, compares it with the first startup, and lets an event happen.
@@ -146,7 +156,10 @@ func (r *run) compare(s Store, partitions []topic.Partition) error {
 	for _, tp := range partitions {
 		was, known := r.first[tp]
 		// A startup after a crash reads more of a log, and may refuse it for damage that only readers had met.
-		if known && was.refusal == nil && len(was.errors) > 0 && errors.Is(now[tp].refusal, log.ErrCorrupt) {
+		isFound := was.refusal == nil && errors.Is(now[tp].refusal, log.ErrCorrupt)
+		// Slots from before a reboot are not kept, so damage that only they have shown is then left to the readers.
+		isLeft := r.hadOldSlots && errors.Is(was.refusal, log.ErrCorrupt) && now[tp].refusal == nil
+		if known && len(was.errors) > 0 && (isFound || isLeft) {
 			was.refusal = now[tp].refusal
 			r.first[tp] = was
 		}
