@@ -139,7 +139,10 @@ func (p *partition) reconcileEpochs(found []checkpoint.EpochEntry, start int64) 
 			options = append(options, assign(o, m))
 		}
 	}
-	p.epochsBefore, p.possibleEpochs = nil, nil
+	// An opening leaves an older epoch at the log start in the file, which applies again if the batches there are lost.
+	mayReturn := func(e epoch) bool { return e.Start == start && p.powerSafe <= start && start < end }
+	p.possibleEpochs = slices.DeleteFunc(p.possibleEpochs, func(e epoch) bool { return !mayReturn(e) })
+	p.epochsBefore = nil
 	if e, ok := p.floor(start); ok {
 		for _, o := range options[:len(options):len(options)] {
 			if len(o) == 0 || o[0].Start > start {
