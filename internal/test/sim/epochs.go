@@ -150,6 +150,11 @@ func (p *partition) reconcileEpochs(found []checkpoint.EpochEntry, start int64) 
 			}
 		}
 	}
+	// A deletion on a full disk does without the file. No batch may then be left to show an epoch that the store gave.
+	if p.trimmedWhenFull && start == end && p.storedEpoch() <= p.given {
+		options = append(options, nil)
+	}
+	p.trimmedWhenFull = false
 	for _, o := range options {
 		o = epochsFrom(o, start)
 		if slices.Equal(entriesOf(o), found) {
