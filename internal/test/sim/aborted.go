@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"slices"
+
 	"github.com/oncelog/oncelog/index"
 )
 
@@ -10,6 +12,8 @@ import (
 // without any batches left.
 func (p *partition) equalAborted(found []index.AbortedTxn, from, upper, start int64) bool {
 	if len(p.passes) > 0 {
+		// A deletion that has failed halfway may leave entries below the log start, which no reader gets.
+		found = slices.DeleteFunc(slices.Clone(found), func(t index.AbortedTxn) bool { return from < start && t.Last < start })
 		return p.hidesAborted(found, max(from, start), upper)
 	}
 	for _, want := range p.state.aborted(from, upper) {

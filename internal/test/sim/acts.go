@@ -14,7 +14,7 @@ func (h *history) retain(p *partition, l *log.Log) {
 	if limits {
 		p.startMax = math.MaxInt64 // records that are appended meanwhile may also be deleted
 	}
-	p.trimmedWhenFull = p.trimmedWhenFull || h.full
+	p.removedWhenFull = p.removedWhenFull || h.full
 	n, err := l.Retain(ctx)
 	h.tracef("%s retain: %d, %v", p.tp, n, err)
 	if h.dead() || !h.allow(p, "retain", err) {
@@ -51,7 +51,7 @@ func (h *history) deleteRecords(p *partition, l *log.Log) {
 	if offset <= f.HighWatermark {
 		p.startMax = max(p.startMax, offset)
 	}
-	p.trimmedWhenFull = p.trimmedWhenFull || h.full
+	p.removedWhenFull = p.removedWhenFull || h.full
 	start, err := l.DeleteRecords(ctx, offset)
 	h.tracef("%s delete records below %d: %d, %v", p.tp, offset, start, err)
 	if errors.Is(err, log.ErrOffsetOutOfRange) && offset > f.HighWatermark || h.dead() || !h.allow(p, "delete records", err) {

@@ -106,6 +106,7 @@ func (h *history) runCleaner(p *partition, l *log.Log, r cleaner.Request) int64 
 		Retention: t.config.TombstoneAge.Milliseconds(), Last: cleanmodel.LastBatches(h.written(p)),
 	})
 	p.cleaning = true
+	p.removedWhenFull = p.removedWhenFull || h.full
 	result, err := h.sys.(*store).c.Compact(ctx, p.tp, r)
 	h.tracef("%s compact, active %v: %+v, %v", p.tp, r.Active, result, err)
 	h.notePass(p, l)

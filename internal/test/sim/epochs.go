@@ -151,10 +151,14 @@ func (p *partition) reconcileEpochs(found []checkpoint.EpochEntry, start int64) 
 		}
 	}
 	// A deletion on a full disk does without the file. No batch may then be left to show an epoch that the store gave.
-	if p.trimmedWhenFull && start == end && p.storedEpoch() <= p.given {
+	if p.removedWhenFull && start == end && p.storedEpoch() <= p.given {
 		options = append(options, nil)
 	}
-	p.trimmedWhenFull = false
+	// After such a compaction, the epochs are known from the first batch that is left.
+	if p.removedWhenFull && len(p.passes) > 0 && len(found) > 0 {
+		options = append(options, epochsFrom(base, found[0].Start))
+	}
+	p.removedWhenFull = false
 	for _, o := range options {
 		o = epochsFrom(o, start)
 		if slices.Equal(entriesOf(o), found) {

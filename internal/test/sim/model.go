@@ -66,8 +66,8 @@ type partition struct {
 	// truncateEpochs is the offset from which on that truncation drops epochs.
 	truncateEpochs int64
 	possibleEpochs []epoch
-	// trimmedWhenFull says that the log start may have moved without space for the file of epochs.
-	trimmedWhenFull bool
+	// removedWhenFull says that batches may have been removed without space for the file of epochs.
+	removedWhenFull bool
 	// epochsBefore has the epochs from before a change that failed.
 	epochsBefore []epoch
 	// truncated has the batches that the last truncation removed.
