@@ -45,7 +45,8 @@
 //   - verify and repair call no crash image damaged, and opening an image again gives the same verdict
 //     and the same records, also after damage;
 //   - a record that is intact in a segment or in the bucket stays so, unless a user or retention deletes
-//     it. A reader gets it or an error, and its offset is not used again;
+//     it. A reader gets it or an error, and its offset is not used again. A power loss during a repair
+//     may take only records with os durability that were not flushed before the repair;
 //   - a restore point counts as a copy: it stays while it has a record that the store has lost;
 //   - a point that stays beyond its retention holds its own tiered segments, and no later ones;
 //   - after a crash or an upgrade, no store takes a new id or keeps a point;
