@@ -22,6 +22,7 @@
 //
 // In one more emergency, the files at the root of the data directory are damaged, removed or replaced with
 // older ones, and a segment is lost. Repairs run with and without the bucket, and then tiering is turned off.
+// If the manifest is gone and an old file has the log start of a deleted topic, the operator corrects that entry.
 //
 // In a last one, either the store runs and restarts while its bucket lacks a segment and may refuse to list
 // the segments, or its disk is set back to a snapshot with the token of a point whose put has failed.
