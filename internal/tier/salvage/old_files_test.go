@@ -142,6 +142,43 @@ func TestRepair_OldRecoveryPoints(t *testing.T) {
 	}
 }
 
+// An old recovery point can be any earlier end of the log, and so also the offset at which the last segment begins.
+func TestRepair_OldRecoveryPointAtEachOffset(t *testing.T) {
+	start := newBed(t)
+	for range perSegment {
+		start.open()
+		end := start.fill(1) + 1
+		start.close()
+		for point := end - 2*perSegment; point < end; point++ {
+			t.Run(fmt.Sprint(point, " of ", end), func(t *testing.T) {
+				b := start.on(t)
+				b.setRecoveryPoint(point)
+				if lost := b.mustRepair(b.bucket); lost != 0 {
+					t.Errorf("the repair loses %d offsets", lost)
+				}
+				b.ok(b.verify())
+				b.open()
+				defer b.close()
+				b.check()
+			})
+		}
+	}
+}
+
+// setRecoveryPoint changes the recovery point of the topic, and leaves a file with a valid checksum.
+func (b *bed) setRecoveryPoint(point int64) {
+	b.change(filepath.Join(dir, checkpoint.RecoveryPointFile), func(content []byte) []byte {
+		entries, err := checkpoint.ReadOffsets(content)
+		b.ok(err)
+		for i := range entries {
+			if entries[i].Partition == events {
+				entries[i].Offset = point
+			}
+		}
+		return checkpoint.AppendChecked(nil, entries)
+	})
+}
+
 func TestRepair_HighWatermarkBeyondTheEnd(t *testing.T) {
 	b := newBed(t)
 	b.change(filepath.Join(dir, checkpoint.HighWatermarkFile), func([]byte) []byte { return []byte("0\n1\nevents 0 1000\n") })

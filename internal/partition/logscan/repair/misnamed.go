@@ -22,6 +22,10 @@ func (s *scan) misnamed() (bool, error) {
 	first, next, n := int64(0), int64(0), 0
 	for ; scan.Next(); n++ {
 		base := scan.Batch().BaseOffset()
+		// A segment that begins with the expected offset belongs here, even if an old recovery point ends the log there.
+		if n == 0 && base == s.next {
+			return false, nil
+		}
 		if base >= s.next && base < s.limit() || n > 0 && (base < next || base > next && !s.compacted) {
 			return false, nil
 		}
