@@ -49,7 +49,7 @@
 //     it. A reader gets it or an error, and its offset is not used again. A power loss during a repair
 //     may take only records with os durability that were not flushed before the repair;
 //   - a restore point counts as a copy: it stays while it has a record that the store has lost;
-//   - a point that stays beyond its retention holds its own tiered segments, and no later ones;
+//   - a point that stays beyond its retention holds its own tiered segments, and no later ones, unless it is damaged;
 //   - after a crash or an upgrade, no store takes a new id or keeps a point;
 //   - a wrong bucket shows in the metrics, and costs neither records nor points;
 //   - after the last repair every such record is read, found by time and restored, and uploaded

@@ -35,11 +35,27 @@ func (e *emergency) checkLaterSegmentsLeave() {
 	e.must(e.store.DeleteTopic(ctx, tp.Topic), "delete %s", tp.Topic)
 	const stepsMax = 4 // the retirement, the next point, the expiry of the one before, and the deletion
 	for step := 0; len(objects()) > 0; step++ {
+		if step == stepsMax && e.deleteDamagedPoints() {
+			step = 0
+		}
 		if step == stepsMax {
 			e.fail("the bucket has objects that neither a store nor a point needs:\n%s", strings.Join(objects(), "\n"))
 		}
 		e.outlastPoints()
 	}
+}
+
+// deleteDamagedPoints deletes the points that a fault has damaged, as their error advises, and reports whether there were any.
+// Such a point stays while a segment is missing, and nothing shows which segments it needs.
+func (e *emergency) deleteDamagedPoints() (found bool) {
+	for _, name := range e.history.bucket.Names() {
+		if _, isPoint := pointID(name); isPoint && e.flipped[name] && len(recordsOf(e.history.bucket, name)) == 0 {
+			e.note("the damaged point %s is deleted", name)
+			e.history.bucket.Remove(name)
+			found = true
+		}
+	}
+	return found
 }
 
 // checkHoldsOnlyItsOwn checks that a point which stays holds no later segment, and that it can still be restored after
