@@ -155,11 +155,7 @@ func (r *run) compare(s Store, partitions []topic.Partition) error {
 	}
 	for _, tp := range partitions {
 		was, known := r.first[tp]
-		// A startup after a crash reads more of a log, and may refuse it for damage that only readers had met.
-		isFound := was.refusal == nil && errors.Is(now[tp].refusal, log.ErrCorrupt)
-		// Slots from before a reboot are not kept, so damage that only they have shown is then left to the readers.
-		isLeft := r.hadOldSlots && errors.Is(was.refusal, log.ErrCorrupt) && now[tp].refusal == nil
-		if known && len(was.errors) > 0 && (isFound || isLeft) {
+		if known && r.mayChangeRefusal(was, now[tp]) {
 			was.refusal = now[tp].refusal
 			r.first[tp] = was
 		}
@@ -168,6 +164,23 @@ func (r *run) compare(s Store, partitions []topic.Partition) error {
 		}
 	}
 	return nil
+}
+
+// mayChangeRefusal reports whether one startup may refuse a partition that another one accepts.
+func (r *run) mayChangeRefusal(was, now outcome) bool {
+	readersFail := len(was.errors) > 0
+	if was.refusal == nil {
+		// A startup after a crash reads more of a log, and may refuse it for damage that only readers had met.
+		return readersFail && errors.Is(now.refusal, log.ErrCorrupt)
+	}
+	// Slots from before a reboot are not kept. Damage that only they have shown is then left to the readers, who do
+	// not meet it if it is among deleted records.
+	damage, isDamage := errors.AsType[*log.CorruptionError](was.refusal)
+	if !r.hadOldSlots || !isDamage || now.refusal != nil {
+		return false
+	}
+	isDeleted := damage.ReadableFrom >= 0 && damage.ReadableFrom <= was.start
+	return readersFail || isDeleted
 }
 
 // verifyAgrees checks that verify finds damage in every partition that is refused for it.
