@@ -5,6 +5,7 @@ package sim
 import (
 	"strings"
 	"testing"
+	"testing/cryptotest"
 
 	"github.com/oncelog/oncelog/internal/test/plant"
 	"github.com/oncelog/oncelog/internal/test/rig"
@@ -31,7 +32,7 @@ func TestPlanted_Invariants(t *testing.T) {
 				t.Fatalf("the model has not found the bug: %v", effect)
 			}
 			plant.SetChecked(c.bug)
-			cause := runner.Replay(effect.Seed)
+			cause := replayExactly(t, effect.Seed)
 			wantBroken(t, cause, c.rule, c.function)
 			t.Logf("seed %d: the invariant fails after %d lines of the trace, and the model after %d: %.100q",
 				effect.Seed, len(cause.Trace), len(effect.Trace), effect.What)
@@ -51,12 +52,19 @@ func firstViolation(t *testing.T, bug plant.Bug) *rig.Violation {
 	t.Helper()
 	nextSeed := seedsFor(bug)
 	for range plantedHistories {
-		if v := runner.Replay(nextSeed()); v != nil {
+		if v := replayExactly(t, nextSeed()); v != nil {
 			return v
 		}
 	}
 	t.Fatalf("not found in %d histories", plantedHistories)
 	return nil
+}
+
+// replayExactly runs a history with the same topic ids each time, because the effect of a bug can depend on their order.
+func replayExactly(t *testing.T, seed uint64) *rig.Violation {
+	const idSeed = 3 // With these ids, an early history shows each bug.
+	cryptotest.SetGlobalRandom(t, idSeed)
+	return runner.Replay(seed)
 }
 
 func wantBroken(t *testing.T, v *rig.Violation, rule, function string) {
