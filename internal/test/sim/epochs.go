@@ -139,7 +139,7 @@ func (p *partition) reconcileEpochs(found []checkpoint.EpochEntry, start int64) 
 			options = append(options, assign(o, m))
 		}
 	}
-	// An opening leaves an older epoch at the log start in the file, which applies again if the batches there are lost.
+	// Startup leaves an older epoch at the log start in the file, which applies again if the batches there are lost.
 	mayReturn := func(e epoch) bool { return e.Start == start && p.powerSafe <= start && start < end }
 	p.possibleEpochs = slices.DeleteFunc(p.possibleEpochs, func(e epoch) bool { return !mayReturn(e) })
 	p.epochsBefore = nil
