@@ -72,7 +72,7 @@ const (
 	EventTierUnused        = storage.EventTierUnused        // the bucket has Count segments that no partition serves and that are not deleted; the first is File
 	EventRecordsGivenUp    = storage.EventRecordsGivenUp    // share group Group has given up Count records of the topic, the last at offset To; at most once a minute
 	EventRecordsMissed     = storage.EventRecordsMissed     // Count offsets of the topic were deleted before share group Group had finished them, the last at To; at most once a minute
-	EventPartitionsUnread  = storage.EventPartitionsUnread  // a reader does not read Count new partitions of its topic, with the indexes From to To; see ReaderOptions.FollowNewPartitions
+	EventPartitionsUnread  = storage.EventPartitionsUnread  // a reader of given partitions does not read Count new ones of their topic, with the indexes From to To
 )
 
 // WaitsFor is what an operation waits for; see EventStalled.

@@ -406,7 +406,7 @@ func Example_exactlyOnce() {
 
 	producer := must(store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "billing"})) // fences the previous instance, and ends its transaction
 	defer producer.Close(ctx)
-	orders := must(store.NewReader(oncelog.ReaderOptions{Topic: "orders", FollowNewPartitions: true, Group: "billing", Isolation: oncelog.ReadCommitted}))
+	orders := must(store.NewReader(oncelog.ReaderOptions{Topic: "orders", Group: "billing"}))
 	defer orders.Close()
 	for {
 		n := 0
@@ -432,7 +432,7 @@ func Example_exactlyOnce() {
 		fmt.Println("committed", n)
 	}
 
-	bills := must(store.NewReader(oncelog.ReaderOptions{Topic: "bills", Isolation: oncelog.ReadCommitted}))
+	bills := must(store.NewReader(oncelog.ReaderOptions{Topic: "bills"}))
 	defer bills.Close()
 	for bill, err := range bills.Records(ctx) {
 		check(err)
@@ -597,7 +597,7 @@ func ExampleTxn_Expect() {
 	account := oncelog.TopicPartition{Topic: "account"}
 	producer := must(store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "teller"}))
 	defer producer.Close(ctx)
-	reader := must(store.NewReader(oncelog.ReaderOptions{Topic: "account", Isolation: oncelog.ReadCommitted}))
+	reader := must(store.NewReader(oncelog.ReaderOptions{Topic: "account"}))
 	defer reader.Close()
 
 	for try := 1; ; try++ {
@@ -671,7 +671,7 @@ func Example_table() {
 	}))
 	fmt.Println("built:", table)
 
-	reader, err := store.NewReader(oncelog.ReaderOptions{Topic: "prices", Isolation: oncelog.ReadCommitted, Start: oncelog.AtOffset(next)})
+	reader, err := store.NewReader(oncelog.ReaderOptions{Topic: "prices", Start: oncelog.AtOffset(next)})
 	check(err)
 	defer reader.Close()
 	set("pears", []byte("5"))
@@ -711,7 +711,7 @@ func ExampleTxn_Accept() {
 	}
 	workers.Wait()
 
-	bills := must(store.NewReader(oncelog.ReaderOptions{Topic: "bills", Isolation: oncelog.ReadCommitted}))
+	bills := must(store.NewReader(oncelog.ReaderOptions{Topic: "bills"}))
 	defer bills.Close()
 	for bill, err := range bills.Records(ctx) {
 		check(err)
@@ -769,7 +769,7 @@ func ExampleStore_RunPool() {
 		}))
 	})
 
-	bills := must(store.NewReader(oncelog.ReaderOptions{Topic: "bills", Isolation: oncelog.ReadCommitted}))
+	bills := must(store.NewReader(oncelog.ReaderOptions{Topic: "bills"}))
 	defer bills.Close()
 	for range 3 {
 		fmt.Println(string(must(bills.Next(ctx)).Value))
@@ -819,7 +819,7 @@ func ExampleStore_Transactions_end() {
 	check(err)
 	fmt.Println("the next transaction has epoch", producer.Epoch)
 
-	reader, err := store.NewReader(oncelog.ReaderOptions{Topic: "orders", Isolation: oncelog.ReadCommitted})
+	reader, err := store.NewReader(oncelog.ReaderOptions{Topic: "orders"})
 	check(err)
 	defer reader.Close()
 	for record, err := range reader.Records(ctx) {

@@ -20,8 +20,8 @@ import (
 )
 
 // Reader returns the records of some partitions. Those of one partition are in the order of
-// their offsets. Control records are left out, and at ReadCommitted the records of ongoing and
-// aborted transactions.
+// their offsets. Control records are left out, and by default the records of ongoing and aborted
+// transactions.
 //
 // A Reader is meant for one goroutine at a time. A read or seek that overlaps another one changes
 // nothing, and returns an error that names the concurrent use. A loop counts as a read except while
@@ -63,7 +63,7 @@ type Reader struct {
 
 	layoutChanged <-chan struct{} // of the store's partitions when followTopic last looked; nil until then
 	share         partitionShare  // of the topic's partitions that it reads
-	unfollowed    []*unfollowed   // its topics, unless it follows new partitions
+	unfollowed    []*unfollowed   // the topics of ReaderOptions.Partitions
 	onReset       func(Event)     // gets each EventOffsetReset, unless it is nil
 
 	guard   readerGuard
@@ -111,22 +111,17 @@ func (s partitionShare) has(index int32) bool { return s.of == 0 || int(index)%s
 
 // ReaderOptions of NewReader. Either Topic or Partitions must be set.
 type ReaderOptions struct {
-	Topic      string           // read all partitions of this topic
-	Partitions []TopicPartition // or read these
-	// FollowNewPartitions makes a reader of a Topic also read the partitions that are added later,
-	// from their first record or the committed offset of Group. If the topic is created again, the
-	// reader continues with the partitions of the new one. Position and Offsets have a new partition
-	// after the next read.
+	// Topic makes the reader read all partitions of a topic. That includes those that are added later, which it reads from
+	// their first record or the committed offset of Group. If the topic is created again, the reader continues with the
+	// partitions of the new one. Position and Offsets have a new partition after the next read.
 	//
 	// Partitions that were added while no reader of Group was running begin at their first record
 	// too. These are the ones after the last partition in which the group has a committed offset.
 	// So if Start is set, commit all of Reader.Offsets, and not only the partitions that had records.
-	//
-	// Without this option, the reader keeps the partitions that it had when it was created. If the
-	// topic gets more, it reports EventPartitionsUnread, and so does a reader of Partitions.
-	FollowNewPartitions bool
-	// Isolation is ReadUncommitted by default, as in Kafka's clients. ReadCommitted shows a
-	// transaction completely or not at all.
+	Topic string
+	// Partitions makes the reader read only these. If their topic gets more, it reports EventPartitionsUnread.
+	Partitions []TopicPartition
+	// Isolation is ReadCommitted by default, which shows a transaction completely or not at all.
 	Isolation Isolation
 	// Start is where the reader begins. The zero value is the first record.
 	Start Start
@@ -157,8 +152,6 @@ func (o *ReaderOptions) validate() error {
 	switch {
 	case (o.Topic == "") == (len(o.Partitions) == 0):
 		return fmt.Errorf("%w: a reader needs a Topic or Partitions, and not both", ErrInvalidOptions)
-	case o.FollowNewPartitions && o.Topic == "":
-		return fmt.Errorf("%w: FollowNewPartitions needs a Topic instead of Partitions", ErrInvalidOptions)
 	case o.Reset > ResetNone:
 		return fmt.Errorf("%w: Reset is %d, want ResetEarliest, ResetLatest or ResetNone", ErrInvalidOptions, o.Reset)
 	}
@@ -212,6 +205,7 @@ func (s *Store) newReader(ctx context.Context, o ReaderOptions, share partitionS
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
+	o.Isolation = cmp.Or(o.Isolation, ReadCommitted)
 	partitions := o.Partitions
 	for _, name := range share.topics(o.Topic) {
 		t, err := s.Topic(name)
@@ -225,9 +219,7 @@ func (s *Store) newReader(ctx context.Context, o ReaderOptions, share partitionS
 		}
 	}
 	r := &Reader{store: s, options: o, share: share, byName: make(map[TopicPartition]*source, len(partitions))}
-	if !o.FollowNewPartitions {
-		r.unfollowed = s.unfollowedOf(&o, partitions)
-	}
+	r.unfollowed = s.unfollowedOf(o.Partitions)
 	r.closing, r.cancel = context.WithCancel(context.Background())
 	for _, tp := range partitions {
 		if r.find(tp) != nil {
@@ -242,7 +234,7 @@ func (s *Store) newReader(ctx context.Context, o ReaderOptions, share partitionS
 			s.start = AtOffset(s.view.Position)
 		}
 	}
-	if o.Group != "" && o.FollowNewPartitions && o.Start != Earliest() {
+	if o.Group != "" && o.Topic != "" && o.Start != Earliest() {
 		if err := r.startLaterPartitionsAtFirst(ctx, partitions); err != nil {
 			return nil, err
 		}

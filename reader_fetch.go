@@ -477,7 +477,7 @@ func (r *Reader) presentSources(ctx context.Context, view *Store) ([]*source, er
 	if view.catalog.LayoutChanged() == r.layoutChanged {
 		return r.sources, nil
 	}
-	if !r.options.FollowNewPartitions {
+	if r.options.Topic == "" {
 		for _, t := range r.unfollowed {
 			r.reportUnread(view, t)
 		}
@@ -524,20 +524,15 @@ type unfollowed struct {
 	reported atomic.Int32 // the number of later partitions that EventPartitionsUnread has named
 }
 
-// unfollowedOf returns the topics of a new reader's partitions.
-func (s *Store) unfollowedOf(o *ReaderOptions, partitions []TopicPartition) (topics []*unfollowed) {
-	byName := map[string]*unfollowed{}
+// unfollowedOf returns the topics of the partitions that a new reader was given. Other readers have the rest of their
+// present partitions.
+func (s *Store) unfollowedOf(partitions []TopicPartition) (topics []*unfollowed) {
+	seen := map[string]bool{}
 	for _, tp := range partitions {
-		u := byName[tp.Topic]
-		if u == nil {
-			u = &unfollowed{name: tp.Topic}
-			byName[tp.Topic] = u
-			topics = append(topics, u)
-			if o.Topic == "" { // Other readers have the rest of its present partitions.
-				u.last = s.lastPartition(tp.Topic)
-			}
+		if !seen[tp.Topic] {
+			seen[tp.Topic] = true
+			topics = append(topics, &unfollowed{name: tp.Topic, last: s.lastPartition(tp.Topic)})
 		}
-		u.last = max(u.last, tp.Index)
 	}
 	return topics
 }
@@ -615,7 +610,7 @@ func (r *Reader) replaceSources(sources []*source) {
 	}
 }
 
-// startLaterPartitionsAtFirst is for a new reader that follows new partitions. Its group has begun in the topic if
+// startLaterPartitionsAtFirst is for a new reader of a topic. Its group has begun in the topic if
 // it has a committed offset there. Partitions after the last such one were added since, so Start is not for them.
 func (r *Reader) startLaterPartitionsAtFirst(ctx context.Context, partitions []TopicPartition) error {
 	committed, err := r.store.groups.Fetch(ctx, nil, r.options.Group, partitions, true)

@@ -75,7 +75,7 @@ func shop(ctx context.Context, orders ...string) oncelog.FS {
 
 // read waits for the first n committed records of a topic.
 func read(ctx context.Context, store *oncelog.Store, topic string, n int) (values []string, err error) {
-	reader, err := store.NewReader(oncelog.ReaderOptions{Topic: topic, Isolation: oncelog.ReadCommitted})
+	reader, err := store.NewReader(oncelog.ReaderOptions{Topic: topic})
 	if err != nil {
 		return nil, err
 	}

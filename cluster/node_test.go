@@ -57,7 +57,7 @@ func billingByHand(ctx context.Context, store *oncelog.Store) error {
 		return err
 	}
 	defer producer.Close(context.WithoutCancel(ctx))
-	orders, err := store.NewReader(oncelog.ReaderOptions{Topic: "orders", FollowNewPartitions: true, Group: "billing", Isolation: oncelog.ReadCommitted})
+	orders, err := store.NewReader(oncelog.ReaderOptions{Topic: "orders", Group: "billing"})
 	if err != nil {
 		return err
 	}

@@ -15,7 +15,7 @@ func (d Durability) check() error {
 
 // check returns an ErrInvalidOptions unless i is one of the constants.
 func (i Isolation) check() error {
-	if i > ReadCommitted {
+	if i > ReadUncommitted {
 		return unknownValue("Isolation", uint8(i), "ReadUncommitted or ReadCommitted")
 	}
 	return nil

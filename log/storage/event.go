@@ -55,7 +55,7 @@ const (
 	EventTierUnused                              // the bucket has Count segments that no partition serves and that are not deleted; the first is File
 	EventRecordsGivenUp                          // share group Group has given up Count records of the topic, the last at offset To; at most once a minute
 	EventRecordsMissed                           // Count offsets of the topic were deleted before share group Group had finished them, the last at To; at most once a minute
-	EventPartitionsUnread                        // a reader does not read Count new partitions of its topic, with the indexes From to To; see ReaderOptions.FollowNewPartitions
+	EventPartitionsUnread                        // a reader of given partitions does not read Count new ones of their topic, with the indexes From to To
 )
 
 var eventNames = [...]string{
@@ -181,7 +181,7 @@ func (e *Event) whatOfStore() string {
 		if e.Count == 1 {
 			unread = fmt.Sprintf("partition %d", e.From)
 		}
-		return fmt.Sprintf("a reader of topic %q does not read its new %s; create a new reader, or read the Topic with ReaderOptions.FollowNewPartitions", e.Partition.Topic, unread)
+		return fmt.Sprintf("a reader of topic %q does not read its new %s; create a new reader, or set ReaderOptions.Topic instead of Partitions", e.Partition.Topic, unread)
 	case EventCompactionBegins:
 		return fmt.Sprintf("topic %s is compacted from now on: records whose key has a newer one will be removed", e.File)
 	case EventCompacted:

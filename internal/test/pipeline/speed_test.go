@@ -52,7 +52,7 @@ func (s *stage) byHand(ctx context.Context) error {
 	}
 	defer producer.Close(context.WithoutCancel(ctx))
 	reader := must(s.store.NewReader(oncelog.ReaderOptions{
-		Topic: s.in, FollowNewPartitions: true, Group: s.group, Isolation: oncelog.ReadCommitted, ReuseRecords: true,
+		Topic: s.in, Group: s.group, ReuseRecords: true,
 	}))
 	defer reader.Close()
 	for done := 0; err == nil && (s.records == 0 || done < s.records); {

@@ -48,7 +48,7 @@ func TestReader_FollowsNewPartitions(t *testing.T) {
 	for way, read := range readingWays {
 		s := newStore(t, 1, oncelog.Options{})
 		mustAppend(t, s, partition(0), "before the start")
-		r := openReader(t, s, oncelog.ReaderOptions{Topic: "t", Start: oncelog.Latest(), Reset: oncelog.ResetEarliest, FollowNewPartitions: true})
+		r := openReader(t, s, oncelog.ReaderOptions{Topic: "t", Start: oncelog.Latest(), Reset: oncelog.ResetEarliest})
 		expect := func(want ...string) {
 			t.Helper()
 			if lag := must(r.Lag()); lag != int64(len(want)) {
@@ -89,7 +89,7 @@ func TestReader_WaitsForNewPartitions(t *testing.T) {
 				from = must(oncelog.Open("data", oncelog.Options{FS: disk, ReadOnly: true}))
 				defer from.Close(ctx)
 			}
-			r := openReader(t, from, oncelog.ReaderOptions{Topic: "t", FollowNewPartitions: true})
+			r := openReader(t, from, oncelog.ReaderOptions{Topic: "t"})
 			for index := 1; index < 3; index++ {
 				polled := make(chan error)
 				go func() {
@@ -115,7 +115,7 @@ func TestReader_NewPartitionsOfGroup(t *testing.T) {
 	read := readingWays["Records"]
 	s := newStore(t, 1, oncelog.Options{})
 	mustAppend(t, s, partition(0), "before the start")
-	o := oncelog.ReaderOptions{Topic: "t", Group: "g", Start: oncelog.Latest(), FollowNewPartitions: true}
+	o := oncelog.ReaderOptions{Topic: "t", Group: "g", Start: oncelog.Latest()}
 	r := openReader(t, s, o)
 	succeed(t, s.AddPartitions(ctx, "t", 2))
 	mustAppend(t, s, partition(1), "done by another reader", "a")
@@ -151,7 +151,7 @@ func TestReader_ReportsUnreadPartitions(t *testing.T) {
 				events = append(events, e.String())
 			}
 		}})
-		r := openReader(t, s, oncelog.ReaderOptions{Topic: "t"})
+		r := openReader(t, s, oncelog.ReaderOptions{Partitions: []oncelog.TopicPartition{partition(0)}})
 		succeed(t, s.AddPartitions(ctx, "t", 4))
 		mustAppend(t, s, partition(0), "old")
 		mustAppend(t, s, partition(3), "new")
@@ -160,14 +160,9 @@ func TestReader_ReportsUnreadPartitions(t *testing.T) {
 		if got = append(got, read(ctx, r)...); !slices.Equal(got, []string{"old"}) {
 			t.Errorf("%s: got %q", way, got)
 		}
-		if len(events) != 1 || !strings.Contains(events[0], "partitions 1 to 3") || !strings.Contains(events[0], "FollowNewPartitions") {
+		if len(events) != 1 || !strings.Contains(events[0], "partitions 1 to 3") || !strings.Contains(events[0], "ReaderOptions.Topic") {
 			t.Errorf("%s: the events are %q", way, events)
 		}
-	}
-	s := newStore(t, 1, oncelog.Options{})
-	_, err := s.NewReader(oncelog.ReaderOptions{Partitions: []oncelog.TopicPartition{partition(0)}, FollowNewPartitions: true})
-	if !errors.Is(err, oncelog.ErrInvalidOptions) {
-		t.Errorf("FollowNewPartitions with Partitions: %v", err)
 	}
 }
 

@@ -106,14 +106,14 @@ func TestReader_Isolation(t *testing.T) {
 	transaction(t, s, 1, 3, "", "d")           // 0
 	appendValues(t, s, 1, "e")                 // 1
 
-	r := newReader(t, s, oncelog.ReaderOptions{Topic: "t", Isolation: oncelog.ReadCommitted})
+	r := newReader(t, s, oncelog.ReaderOptions{Topic: "t"})
 	wantLag(t, r, 1)
 	wantRecords(t, r, "0:3=c")
 	wantLag(t, r, 0)
 	if got := r.Positions()[oncelog.TopicPartition{Topic: "t"}]; got != 5 {
 		t.Errorf("position %d behind the marker at 4, want 5", got)
 	}
-	r = newReader(t, s, oncelog.ReaderOptions{Topic: "t"})
+	r = newReader(t, s, oncelog.ReaderOptions{Topic: "t", Isolation: oncelog.ReadUncommitted})
 	wantLag(t, r, 5)
 	wantRecords(t, r, "0:0=a", "0:1=b", "0:3=c", "1:0=d", "1:1=e")
 	wantLag(t, r, 0)

@@ -138,7 +138,7 @@ func (a *api) poll(r *http.Request) (any, error) {
 	}
 	// A reader serves one goroutine, so each request has its own.
 	reader, err := a.store.NewReader(oncelog.ReaderOptions{
-		Partitions: []oncelog.TopicPartition{tp}, Start: oncelog.AtOffset(int64(from)), Isolation: oncelog.ReadCommitted,
+		Partitions: []oncelog.TopicPartition{tp}, Start: oncelog.AtOffset(int64(from)),
 	})
 	if err != nil {
 		return nil, err

@@ -133,7 +133,9 @@ func (s *Scanner) fetch(ctx context.Context, d *kadm.TopicDetail, partition int3
 	if to-from < log.DefaultReadBytes/bytesPerOffset {
 		p.PartitionMaxBytes = int32(to-from) * bytesPerOffset
 	}
-	request.IsolationLevel = int8(s.Isolation)
+	if s.Isolation == log.ReadCommitted {
+		request.IsolationLevel = 1
+	}
 	request.Topics = []kmsg.FetchRequestTopic{
 		{Topic: d.Topic, TopicID: d.ID, Partitions: []kmsg.FetchRequestTopicPartition{p}},
 	}
