@@ -25,13 +25,13 @@ func Topics(ctx context.Context, admin *kadm.Client) ([]string, error) {
 
 // Groups is the Names of consumer groups.
 func Groups(ctx context.Context, admin *kadm.Client) ([]string, error) {
-	all, err := admin.ListGroups(ctx)
+	all, err := ListGroups(ctx, admin)
 	return all.Groups(), err
 }
 
 // TransactionalIDs is the Names of transactional ids.
 func TransactionalIDs(ctx context.Context, admin *kadm.Client) ([]string, error) {
-	all, err := admin.ListTransactions(ctx, nil, nil)
+	all, err := ListTransactions(ctx, admin, nil, nil)
 	return all.TransactionalIDs(), err
 }
 

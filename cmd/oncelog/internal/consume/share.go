@@ -122,7 +122,7 @@ func (s *shareConsumer) prepare(ctx context.Context, places bool) error {
 // offsets returns the start offsets of the group. It fails for a group of another type, which the client
 // would try to join for ever.
 func (s *shareConsumer) offsets(ctx context.Context) (kadm.ShareOffsets, error) {
-	listed, err := s.admin.ListGroups(ctx)
+	listed, err := client.ListGroups(ctx, s.admin)
 	if g, exists := listed[s.shareGroup]; exists && !strings.EqualFold(g.GroupType, "share") {
 		return nil, fmt.Errorf("%q is not a share group: use --group, or choose another name", s.shareGroup)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/remote"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/partition/topic"
@@ -101,7 +102,7 @@ var errNoGroup = errors.New("'oncelog group list' shows all groups")
 
 // group returns one group, or errNoGroup.
 func (s broker) group(ctx context.Context, name string) (*group, error) {
-	listed, err := s.Admin.ListGroups(ctx)
+	listed, err := client.ListGroups(ctx, s.Admin)
 	g, found := listed[name]
 	if !found {
 		return nil, cmp.Or(err, fmt.Errorf("the broker shows no group %q: %w", name, errNoGroup))
@@ -111,7 +112,7 @@ func (s broker) group(ctx context.Context, name string) (*group, error) {
 }
 
 func (s broker) list(ctx context.Context, _ bool) ([]group, error) {
-	listed, listErr := s.Admin.ListGroups(ctx)
+	listed, listErr := client.ListGroups(ctx, s.Admin)
 	if listErr == nil && len(listed) == 0 {
 		s.Note("the broker shows no groups")
 	}

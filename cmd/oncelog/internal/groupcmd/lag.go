@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/remote"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/partition/topic"
@@ -129,7 +130,7 @@ type Loss struct {
 // some may be missing.
 func Losses(ctx context.Context, session *remote.Session, cuts map[topic.Partition]Cut) (all []Loss, err error) {
 	s := broker{session}
-	listed, listErr := s.Admin.ListGroups(ctx)
+	listed, listErr := client.ListGroups(ctx, s.Admin)
 	groups, membersErr := s.withMembers(ctx, listed.Sorted())
 	r, err := s.readers(ctx, groups)
 	for _, g := range groups {

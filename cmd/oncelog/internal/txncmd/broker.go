@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/remote"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/basics/wait"
@@ -51,7 +52,7 @@ func (t *transaction) partitionSet() (set kadm.TopicsSet) {
 }
 
 func (s broker) list(ctx context.Context, f txn.Filter, visit func(*transaction)) error {
-	listed, err := s.Admin.ListTransactions(ctx, f.ProducerIDs, stateNames(f.States))
+	listed, err := client.ListTransactions(ctx, s.Admin, f.ProducerIDs, stateNames(f.States))
 	ids := listed.TransactionalIDs()
 	if f.Pattern != nil {
 		f.Pattern.Longest()
