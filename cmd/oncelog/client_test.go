@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/broker/brokertest"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
+	"github.com/oncelog/oncelog/internal/test/port"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/log"
 )
@@ -146,5 +147,22 @@ func TestClient_SilentServer(t *testing.T) {
 	defer l.Close()
 	if _, err := runClient(nil, "topic", "list", "--server", l.Addr().String(), "--timeout", "100ms"); !strings.Contains(fmt.Sprint(err), "did not answer within 100ms") {
 		t.Error(err)
+	}
+}
+
+// The broker advertises a port that refuses connections, as with a wrong port mapping.
+func TestClient_TimeoutNamesAdvertise(t *testing.T) {
+	sample.Slow(t)
+	t.Parallel()
+	ports, err := port.Reserve(1)
+	mustSucceed(t, err)
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	mustSucceed(t, err)
+	brokertest.StartWith(t, "", broker.Options{Listener: l, Advertise: ports[0].String()}, "t")
+	for _, command := range []string{"consume", "produce"} {
+		_, err := runClient(strings.NewReader("a\n"), command, "--server", l.Addr().String(), "--topic", "t", "--timeout", "2s")
+		if err == nil || strings.Count(err.Error(), "check its --advertise") != 1 {
+			t.Errorf("%s: %v", command, err)
+		}
 	}
 }

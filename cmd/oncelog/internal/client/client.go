@@ -279,14 +279,18 @@ func (f *Flags) Within(ctx context.Context, do func(context.Context) error) erro
 }
 
 // TimedOut returns the error for the end of the timeout. The library repeats requests until then, so the
-// error names the responses and the failed connections that were observed meanwhile.
+// error names the responses and the failed connections that were observed meanwhile, and the remedy for the latter.
 func (f *Flags) TimedOut() error {
 	observed := ""
 	if last := f.causes.retried(f.Timeout); last != "" {
 		observed = ", or only with errors that may pass; the last one was " + last
 	}
-	for _, failure := range f.causes.unreached(f.Timeout) {
+	failures := f.causes.unreached(f.Timeout)
+	for _, failure := range failures {
 		observed += "; " + failure
+	}
+	if len(failures) > 0 && f.connected.Load() {
+		observed += "\n" + checkAdvertise
 	}
 	return fmt.Errorf("the broker did not answer within %v (--timeout)%s", f.Timeout, observed)
 }

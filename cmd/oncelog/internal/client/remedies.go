@@ -22,6 +22,9 @@ const inProperties = " in the file of --client-config, or in the profile"
 // checkProtocol is the remedy for a port that does not answer as the client expects.
 const checkProtocol = "Check that the port is one for Kafka's clients, and check security.protocol" + inProperties
 
+// checkAdvertise is the remedy for a connection that fails after a broker has answered.
+const checkAdvertise = "The broker has stopped, or it advertises an address that this machine cannot reach: check its --advertise"
+
 // checkLeader names the other reason for which a first request gets no answer.
 const checkLeader = "A node of a cluster also closes the connection until it has found a leader, which its /health shows"
 
@@ -53,7 +56,7 @@ func (f *Flags) remedy(err error) string {
 	case errors.Is(err, kerr.SaslAuthenticationFailed), errors.Is(err, kerr.UnsupportedSaslMechanism):
 		return "Check sasl.mechanism and the credentials" + inProperties
 	case isDial && f.connected.Load():
-		return "The broker has stopped, or it advertises an address that this machine cannot reach: check its --advertise"
+		return checkAdvertise
 	case isDial:
 		return "Check the address in " + f.chosen.serversOrigin + ". If no broker runs there, start one: see 'oncelog serve --help'"
 	}
