@@ -35,6 +35,7 @@ const (
 	headBytes   = 1 + 8 + 8
 	numberBits  = 48
 	positionKey = "position"
+	idPrefix    = "id:"
 )
 
 // Message is oncelog.Message.
@@ -50,7 +51,7 @@ func appendKey(dst, id []byte, serial uint64) []byte {
 	if id == nil {
 		return strconv.AppendUint(append(dst, "serial:"...), serial, 10)
 	}
-	return append(append(dst, "id:"...), id...)
+	return append(append(dst, idPrefix...), id...)
 }
 
 // appendValue appends the value of a timer.

@@ -63,8 +63,8 @@ func parseRequest(headers batch.Headers) (r request, err error) {
 	if text == nil {
 		return r, errors.New("the record has no header " + headerAt + " with its time")
 	}
-	if hasID && (len(r.id) == 0 || len(r.id) > idBytesMax) {
-		return r, fmt.Errorf("the header %s has %d bytes, but an id has 1 to %d", headerID, len(r.id), idBytesMax)
+	if bare, _ := unquote(id); hasID && (len(bare) == 0 || len(bare) > idBytesMax) {
+		return r, fmt.Errorf("the header %s has %d bytes, but an id has 1 to %d", headerID, len(id), idBytesMax)
 	}
 	text = bytes.Trim(bytes.TrimSpace(text), `"`) // A serializer for JSON adds the quotes.
 	r.cancels = bytes.EqualFold(text, []byte(never))
@@ -76,10 +76,18 @@ func parseRequest(headers batch.Headers) (r request, err error) {
 	}
 	r.at, err = parseTime(text)
 	if err != nil {
-		return r, fmt.Errorf("the header %s is %.64q, which %w; write a time such as 2030-01-02T15:04:05Z, or milliseconds since 1970",
+		return r, fmt.Errorf("the header %s is %.64q, which %w; write a time such as 2030-01-02T15:04:05Z, or milliseconds since 1970, as text",
 			headerAt, text, err)
 	}
 	return r, nil
+}
+
+// unquote returns an id without the quotes that a serializer for JSON adds, and reports whether it had them.
+func unquote(id []byte) (bare []byte, isQuoted bool) {
+	if n := len(id); n > 2 && id[0] == '"' && id[n-1] == '"' {
+		return id[1 : n-1], true
+	}
+	return id, false
 }
 
 var (
@@ -93,6 +101,9 @@ var (
 func parseTime(text []byte) (int64, error) {
 	isDate := len(text) >= len(time.DateOnly) && len(text) <= dateBytesMax && text[4] == '-'
 	if !isDate {
+		if at, isInstant := parseInstant(text); isInstant {
+			return roundUp(at), nil
+		}
 		return parseMillis(text)
 	}
 	var at time.Time
@@ -100,7 +111,20 @@ func parseTime(text []byte) (int64, error) {
 	if err != nil {
 		at, err = parseLoosely(string(text))
 	}
-	return max(at.Add(time.Millisecond-1).UnixMilli(), 0), err
+	return roundUp(at), err
+}
+
+func roundUp(at time.Time) int64 { return max(at.Add(time.Millisecond-1).UnixMilli(), 0) }
+
+// parseInstant reads seconds since 1970 with nine decimals, as Jackson 2 writes Java's Instant. It takes only ten digits
+// of seconds, because Jackson writes a Duration in the same way.
+func parseInstant(text []byte) (at time.Time, isInstant bool) {
+	if len(text) != len("1893596645.123000000") || text[10] != '.' {
+		return at, false
+	}
+	seconds, secondsErr := strconv.ParseUint(string(text[:10]), 10, 64)
+	nanos, nanosErr := strconv.ParseUint(string(text[11:]), 10, 64)
+	return time.Unix(int64(seconds), int64(nanos)), secondsErr == nil && nanosErr == nil
 }
 
 // parseMillis reads a number, which may have a fraction or an exponent.
@@ -121,15 +145,19 @@ func parseMillis(text []byte) (int64, error) {
 	return int64(math.Ceil(ms)), nil
 }
 
-// zoneLayouts are the ways in which RFC 3339, strftime, PostgreSQL, Ruby and Go write a zone. Other names than UTC are
-// ambiguous without an offset.
-var zoneLayouts = []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " UTC", " -0700 MST"}
+// zoneLayouts are the ways in which RFC 3339, strftime, PostgreSQL, Ruby and Go write a zone. Other names than UTC and
+// GMT are ambiguous without an offset.
+var zoneLayouts = []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " Z07", " UTC", " GMT"}
 
 // parseLoosely reads the relatives of RFC 3339 that programs print by default. The text begins with a date.
 func parseLoosely(text string) (time.Time, error) {
 	date, rest := text[:len(time.DateOnly)], strings.ToUpper(text[len(time.DateOnly):])
 	rest, _, _ = strings.Cut(rest, "[")   // Java adds the name of the zone.
 	rest, _, _ = strings.Cut(rest, " M=") // Go adds its monotonic clock.
+	if sign := strings.IndexAny(rest, "+-"); sign >= 0 {
+		offset, _, _ := strings.Cut(rest[sign:], " ") // Go adds the name of the zone, which can be "UTC" with any offset.
+		rest = rest[:sign] + offset
+	}
 	text = date + "T" + strings.TrimPrefix(strings.TrimPrefix(rest, " "), "T")
 	clocks := []string{"2006-01-02T15:04:05", "2006-01-02T15:04"} // Java leaves out zero seconds.
 	for _, clock := range clocks {

@@ -292,6 +292,54 @@ func TestTimers_Replacement(t *testing.T) {
 }
 
 // The replacement comes while the commit of the delivery waits for its flush.
+// Spring sends a UUID in the quotes of JSON, and its text without them.
+func TestTimers_QuotedID(t *testing.T) {
+	bare := strings.Repeat("a", 256)
+	quoted := `"` + bare + `"`
+	for _, ids := range [][2]string{{quoted, bare}, {bare, quoted}, {quoted, quoted}} {
+		for _, restarts := range []bool{false, true} {
+			withTimerBed(t, oncelog.Options{}, func(t *testing.T, b *timerBed) {
+				b.limit = 1 // A replacement is no new timer.
+				b.start()
+				schedule := func(name string) {
+					b.send(b.in(time.Minute, name, ids[0]))
+					if restarts {
+						b.restart()
+					}
+				}
+				schedule("cancelled")
+				b.send(oncelog.CancelTimer(ids[1]))
+				b.pass(2 * time.Minute)
+
+				schedule("replaced")
+				b.send(b.in(time.Minute, "replacement", ids[1]))
+				b.pass(2 * time.Minute)
+
+				schedule("kept")
+				b.send(withHeaders("bad", "oncelog.at", "soon", "oncelog.timer", ids[1]), oncelog.CancelTimer(`"`+bare[1:]))
+				b.pass(2 * time.Minute)
+				b.wantDue("replacement", "kept")
+				b.wantLetters("bad", "as text")
+				if pending := b.Metrics().TimersPending; pending != 0 {
+					t.Errorf("%d timers are pending", pending)
+				}
+			})
+		}
+	}
+}
+
+// A node of release 0.11.0 looks for an id as it was sent, so the table has to keep the quotes.
+func TestTimers_QuotedIDIsStoredAsSent(t *testing.T) {
+	withTimerBed(t, oncelog.Options{}, func(t *testing.T, b *timerBed) {
+		b.start()
+		b.send(b.in(time.Minute, "a", `"a"`))
+		b.pass(time.Second)
+		if !slices.ContainsFunc(b.records("later.pending"), func(r *oncelog.Record) bool { return string(r.Key) == `id:"a"` }) {
+			t.Error("the table has no key with the quotes")
+		}
+	})
+}
+
 func TestTimers_ReplacementDuringDelivery(t *testing.T) {
 	var onSync atomic.Pointer[func()]
 	disk := faultfs.New(vfs.NewMem(), faultfs.Plan{Hook: func(op faultfs.Op) error {
