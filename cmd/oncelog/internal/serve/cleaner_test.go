@@ -1,7 +1,6 @@
 package serve
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -23,31 +22,24 @@ func TestConfigure_Cleaner(t *testing.T) {
 	}
 }
 
-// TestConfigure_CleanerOfEarlierReleases: release 0.2.0 started with all of these.
-func TestConfigure_CleanerOfEarlierReleases(t *testing.T) {
-	for file, want := range map[string]oncelog.CompactionOptions{
-		"log.cleaner.enable=no":                                                    {Disabled: true},
-		"log.cleaner.threads=-1":                                                   {},
-		"log.cleaner.threads=two":                                                  {},
-		"log.cleaner.dedupe.buffer.size=10":                                        {},
-		"log.cleaner.dedupe.buffer.size=128M":                                      {},
-		"log.cleaner.backoff.ms=-1":                                                {},
-		"log.cleaner.io.max.bytes.per.second=NaN":                                  {},
-		"log.cleaner.io.max.bytes.per.second=0":                                    {},
-		"log.cleaner.io.max.bytes.per.second=-1":                                   {},
-		"log.cleaner.io.buffer.size=1":                                             {},
-		"log.cleaner.io.buffer.load.factor=0.5":                                    {},
-		"log.cleaner.max.compaction.lag.ms=1\nlog.cleaner.min.compaction.lag.ms=2": {},
+func TestConfigure_BadValuesOfCleaner(t *testing.T) {
+	for _, file := range []string{
+		"log.cleaner.enable=no",
+		"log.cleaner.threads=-1",
+		"log.cleaner.threads=two",
+		"log.cleaner.dedupe.buffer.size=10",
+		"log.cleaner.dedupe.buffer.size=128M",
+		"log.cleaner.backoff.ms=-1",
+		"log.cleaner.io.max.bytes.per.second=NaN",
+		"log.cleaner.io.max.bytes.per.second=0",
+		"log.cleaner.io.max.bytes.per.second=-1",
+		"log.cleaner.min.cleanable.ratio=half",
+		"log.cleaner.delete.retention.ms=-1",
+		"log.cleaner.max.compaction.lag.ms=1\nlog.cleaner.min.compaction.lag.ms=2",
 	} {
 		name, _, _ := strings.Cut(file, "=")
-		s, err := configured(t, file, nil, "--data", "d")
-		if err == nil {
-			err = s.options.Validate()
-		}
-		if err != nil {
-			t.Errorf("%q: %v", file, err)
-		} else if said := fmt.Sprint(s.warnings, s.ignored); s.options.Store.Compaction != want || !strings.Contains(said, name) {
-			t.Errorf("%q: %+v, and the start says %s; want %+v", file, s.options.Store.Compaction, said, want)
+		if _, err := configured(t, file, nil, "--data", "d"); err == nil || !strings.Contains(err.Error(), name) {
+			t.Errorf("%q: got %v, want an error that names the property", file, err)
 		}
 	}
 }

@@ -128,7 +128,7 @@ var topicProperties = []Description{
 }
 
 var cleanerProperties = []Description{
-	{"log.cleaner.enable", "boolean", "true", "Compact topics in the background. An invalid value turns the cleaner off, with a warning.", ""},
+	{"log.cleaner.enable", "boolean", "true", "Compact topics in the background.", ""},
 	{"log.cleaner.threads", "integer", "1", "Number of partitions that are compacted at the same time.", ""},
 	{"log.cleaner.dedupe.buffer.size", "integer", "134217728", "Memory for the key map. A partition with more keys than fit is compacted in several rounds." + shrinks, ""},
 	{"log.cleaner.io.max.bytes.per.second", "number", "", "Limit on the bytes that the cleaner reads and writes.", "Without a limit, oncelog's cleaner slows down while appends are being flushed."},
