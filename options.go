@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/clock"
+	"github.com/oncelog/oncelog/internal/basics/units"
 	"github.com/oncelog/oncelog/internal/partition/cleaner"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/wal"
@@ -19,7 +20,7 @@ import (
 
 // Options configures a Store. The zero value is ready to use: a field that is left at zero takes
 // its default. Here and in all other options, a duration that obviously lacks its unit, such as
-// OnceWindow: 300, gets a warning.
+// OnceWindow: 300 or RetentionAge: 604800000, is refused.
 type Options struct {
 	// Durability applies to topics that do not set their own. The default is DurabilityFsync.
 	Durability Durability
@@ -158,7 +159,7 @@ type Options struct {
 	FS FS
 	// Logger receives the store's log messages. By default the store logs nothing, except that pools and
 	// pipelines report failed jobs, long waits and skipped records to slog.Default. So do the warnings
-	// about durations without a unit, and about the limits of SendOnce.
+	// about the limits of SendOnce.
 	Logger *slog.Logger
 	// Events is called for each event, unless it is nil. It must not wait for the store or change
 	// it, for example by changing topics or by calling Reopen or Close.
@@ -233,7 +234,15 @@ func (o Options) validate() error {
 	case o.ProducersMax < 0:
 		return bad("ProducersMax is %d, want 0 (no limit) or more", o.ProducersMax)
 	}
-	return cmp.Or(o.Compaction.validate(), o.Tier.validate())
+	return cmp.Or(o.Compaction.validate(), o.Tier.validate(), invalidOption(units.Check(o)))
+}
+
+// invalidOption returns an error of package units as an ErrInvalidOptions, and nil for nil.
+func invalidOption(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: %w", ErrInvalidOptions, err)
 }
 
 // catalog returns the options of the catalog.

@@ -50,11 +50,15 @@ func (q *Queue) Release(ctx context.Context, deliveries ...*Delivery) error {
 
 // ReleaseAfter is Release, but the records are not delivered again until a delay has passed. They occupy no worker
 // meanwhile, and later records pass them. The end of the delay is stored as a time of the wall clock, so it also
-// holds after a restart or a change of leader. A delay of 0 or less is none.
+// holds after a restart or a change of leader. A delay of 0 or less is none. For one that lacks its unit, such as
+// 30, it returns ErrInvalidOptions.
 //
 // An abort releases the records of Txn.Accept at once, so call ReleaseAfter before the abort, or call Txn.Accept
 // only when the work has succeeded.
 func (q *Queue) ReleaseAfter(ctx context.Context, delay time.Duration, deliveries ...*Delivery) error {
+	if err := q.delays.Check("the delay of ReleaseAfter", delay); err != nil {
+		return q.explain(invalidOption(err))
+	}
 	return q.acknowledge(ctx, share.Release, delay, deliveries)
 }
 

@@ -16,7 +16,9 @@ import (
 // engine and the file system.
 func Run(ctx context.Context, w *Workspace, c Config) (*Report, error) {
 	r := &Report{Started: time.Now(), method: methodVersion}
-	new(units.Checker).Check(nil, c)
+	if err := units.Check(c); err != nil {
+		return r, fmt.Errorf("%w: %w", ErrInvalidConfig, err)
+	}
 	c, err := c.Normalize()
 	if err != nil {
 		return r, err

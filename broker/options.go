@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/cluster"
+	"github.com/oncelog/oncelog/internal/basics/units"
 )
 
 // Options configures a Broker. A field that is left at zero takes its default, and the zero value
@@ -147,6 +148,9 @@ func (o Options) withDefaults() Options {
 // Validate returns an oncelog.ErrInvalidOptions if a broker cannot work with the options. It does
 // not check Store. Start and New call it.
 func (o Options) Validate() error {
+	if err := units.Check(o); err != nil {
+		return fmt.Errorf("%w: %w", oncelog.ErrInvalidOptions, err)
+	}
 	o = o.withDefaults()
 	bad := func(format string, args ...any) error {
 		return fmt.Errorf("%w: "+format, append([]any{oncelog.ErrInvalidOptions}, args...)...)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/units"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/cluster/node"
 )
@@ -93,7 +94,9 @@ func NewForwarder(n *Node, o ForwarderOptions) (*Forwarder, error) {
 		return nil, fmt.Errorf("%w: Timeout is %v and BodyBytesMax is %d, want 0 or more",
 			oncelog.ErrInvalidOptions, o.Timeout, o.BodyBytesMax)
 	}
-	n.member().CheckUnits(o)
+	if err := units.Check(o); err != nil {
+		return nil, fmt.Errorf("%w: %w", oncelog.ErrInvalidOptions, err)
+	}
 	o.Timeout, o.BodyBytesMax = cmp.Or(o.Timeout, 15*time.Second), cmp.Or(o.BodyBytesMax, 1<<20)
 	if _, err := parseTarget(n.member().URL(), o.TLS != nil); err != nil {
 		return nil, fmt.Errorf("%w: this node %w", oncelog.ErrInvalidOptions, err)

@@ -45,7 +45,9 @@ func open(dir string, o Options) (*Log, error) {
 	if err := o.validateForOpen(dir); err != nil {
 		return nil, err
 	}
-	o.checkUnits(o.Config)
+	if err := o.Config.checkUnits(); err != nil {
+		return nil, err
+	}
 	o, err := o.withDir(dir)
 	if err != nil {
 		return nil, err

@@ -32,8 +32,7 @@ type Options struct {
 	// Replicated is set if the caller moves the high watermark with AdvanceHighWatermark. After a restart, the high
 	// watermark is the one that was recorded last.
 	Replicated bool
-	// Logger receives a line for each event. The default discards them. The warning about a duration that obviously
-	// lacks its unit then goes to slog.Default.
+	// Logger receives a line for each event. The default discards them.
 	Logger *slog.Logger
 	// Events is called for each event, unless it is nil. It runs without a lock held, and possibly some time
 	// after the event.
@@ -342,13 +341,12 @@ func (c Config) validateStrictly() error {
 // discard is the default of Options.Logger.
 var discard = slog.New(slog.DiscardHandler)
 
-// checkUnits warns of the durations in c that lack their unit.
-func (o *Options) checkUnits(c Config) {
-	logger := o.Logger
-	if logger == discard {
-		logger = nil
+// checkUnits returns an ErrInvalidOptions if a duration in c lacks its unit.
+func (c Config) checkUnits() error {
+	if err := units.Check(c); err != nil {
+		return fmt.Errorf("%w: %w", ErrInvalidOptions, err)
 	}
-	new(units.Checker).Check(logger, c)
+	return nil
 }
 
 func errNegative(field string, value any) error {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/units"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -50,6 +51,9 @@ func (c *Coordinator) InitProducerID(ctx context.Context, id string, o InitOptio
 	}
 	if o.Timeout == 0 {
 		o.Timeout = timeoutDefault
+	}
+	if err := units.CheckValue("InitOptions.Timeout", o.Timeout); err != nil { // Whole milliseconds, as clients send them, pass.
+		return none, fmt.Errorf("%w: %w: %w", ErrInvalidTimeout, log.ErrInvalidOptions, err)
 	}
 	if o.Timeout < time.Millisecond || o.Timeout > c.o.TimeoutMax {
 		return none, fmt.Errorf("%w: %v, want 1ms to %v", ErrInvalidTimeout, o.Timeout, c.o.TimeoutMax)

@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/basics/units"
 )
 
 func main() {
@@ -15,5 +16,6 @@ func main() {
 
 // run executes one command line and returns the exit code.
 func run(args []string, stdout, stderr io.Writer) int {
+	units.Trust()
 	return ui.Execute(newRootCommand(), withImageCommand(args), stdout, stderr)
 }

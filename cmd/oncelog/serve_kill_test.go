@@ -106,6 +106,14 @@ func TestServe_Killed(t *testing.T) {
 	}
 }
 
+// TestServe_PropertiesHaveUnits: as a number of nanoseconds, 432 ms would be five days without their unit.
+func TestServe_PropertiesHaveUnits(t *testing.T) {
+	for _, name := range []string{"LOG_RETENTION_MS", "CONNECTIONS_MAX_IDLE_MS", "PRODUCER_ID_EXPIRATION_MS", "TRANSACTIONAL_ID_EXPIRATION_MS"} {
+		t.Setenv("KAFKA_"+name, "432")
+	}
+	serveProcess(t, t.TempDir())
+}
+
 // TestServe_WrongUsage: the errors say what to do.
 func TestServe_WrongUsage(t *testing.T) {
 	for _, args := range [][]string{{"serve"}, {"serve", "--data", "x", "--durability", "none"}, {"serve", "--data", t.TempDir(), "--listen", "nowhere"}} {

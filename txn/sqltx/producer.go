@@ -57,7 +57,9 @@ func Open(ctx context.Context, store *oncelog.Store, db *sql.DB, o Options) (*Pr
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	new(units.Checker).Check(nil, o)
+	if err := units.Check(o); err != nil {
+		return nil, fmt.Errorf("%w: %w", oncelog.ErrInvalidOptions, err)
+	}
 	t, err := openTable(ctx, db, o)
 	if err != nil {
 		return nil, fmt.Errorf("sqltx: open %q: %w", o.TransactionalID, err)

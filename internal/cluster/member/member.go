@@ -110,6 +110,9 @@ func (o *Options) Validate() error {
 	if err == nil && o.URL != "" {
 		err = CheckURL(o.URL)
 	}
+	if err == nil {
+		err = units.Check(o.Store) // The node opens its store in the background.
+	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", oncelog.ErrInvalidOptions, err)
 	}
@@ -133,7 +136,6 @@ func Open(dir string, o Options, g Guest) (*Member, error) {
 		return nil, err
 	}
 	m := &Member{transport: t, security: o.security(), url: o.URL, logger: o.Store.Logger}
-	m.CheckUnits(o.Store)
 	logger := m.Logger()
 	m.node, err = node.Open(dir, node.Options{
 		Node: o.Node, Peers: maps.Clone(o.Peers), Transport: t, Store: o.Store, Version: version.String(), Info: g.Info, Answer: g.Answer,
@@ -174,9 +176,6 @@ func (m *Member) URL() string { return m.url }
 
 // Logger returns the logger of the store, or one that discards its input.
 func (m *Member) Logger() *slog.Logger { return cmp.Or(m.logger, slog.New(slog.DiscardHandler)) }
-
-// CheckUnits warns of the durations in some options that lack their unit.
-func (m *Member) CheckUnits(options any) { new(units.Checker).Check(m.logger, options) }
 
 // Add adds a node, if this one may dial its address.
 func (m *Member) Add(ctx context.Context, id int32, address string) error {

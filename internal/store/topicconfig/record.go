@@ -41,6 +41,15 @@ func (r *record) effect() (c Config) {
 	return c
 }
 
+// Recorded returns the fields as the settings of c have set them, without the later changes of a program.
+func Recorded(c Config) Config {
+	r, found := readRecord(&c)
+	if !found {
+		return Config{}
+	}
+	return r.effect()
+}
+
 // Of returns the settings of a topic.
 func Of(t *Topic) Settings {
 	c, state := t.Config, topic.Partition{Topic: t.Name}.Internal()

@@ -36,7 +36,7 @@ type dependency struct{ from, to string }
 var exceptions = []dependency{
 	// The catalog reads the table of uploaded segments.
 	{"internal/store/catalog", "internal/tier"},
-	// All options get the same warning, which a program could do without.
+	// All options get the same check of their units, which a program could do without.
 	{"txn/sqltx", "internal/basics/units"},
 	// The helpers of the command's tests inject faults.
 	{"cmd/oncelog/internal/clitest", "internal/vfs/faultfs"},
