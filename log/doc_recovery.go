@@ -154,7 +154,7 @@ package log
 //     oncelog.pread=true closes this window.
 //   - In a compacted log, a base offset changes to another value within the gap around its batch, and no index entry
 //     names that batch. After a crash, the last batch above the recovery point has no upper limit, unless the journal
-//     has it.
+//     has it. In a log on its own, that applies to the last batch below that point too.
 //   - A time index loses the entry for a greatest timestamp in the middle of its segment. oncelog verify finds this.
 //
 // # Hanging disks

@@ -70,6 +70,7 @@ func (s *Source) AddOwnPoints() (*logdir.PointsFile, error) {
 // noteOwnWriter records who wrote the segments above the recovery point. A log on its own leaves no gap between
 // two segments, so a gap there follows records that a power loss has taken.
 func (s *Source) noteOwnWriter(own logdir.Points) {
+	s.isOwnUnclosed = !own.Closed
 	if !own.Closed && s.Gaps.Scope == GapsAnywhere {
 		s.Gaps.Scope = GapsInSegments
 	}

@@ -274,7 +274,7 @@ func (p *planner) assertNotCrossing(b batch.Batch) {
 	}
 	s, from := p.walk.Source, p.walk.at.Offset
 	point := s.Points.RecoveryPoint
-	isProven := (s.Clean || s.isPointOwn()) && point > s.Points.LogStart
+	isProven := (s.Clean || s.isPointOwn()) && point > s.Points.LogStart && !s.mayFollowTruncation(b)
 	isLast := p.walk.i == len(p.Listing.Segments)-1
 	isUncleaned := (isLast || s.Gaps.None()) && max(s.Gaps.Rewritten, s.Gaps.CompactedTo) <= point
 	crosses := from < min(point, b.BaseOffset()) && b.NextOffset() > point

@@ -57,8 +57,9 @@ type Source struct {
 	// cut without a copy.
 	Member bool
 
-	hasOwnStart bool  // The log has recorded its start itself; see UseOwnPoints.
-	ownStart    int64 // The start in the log's own file, which has a checksum.
+	hasOwnStart   bool  // The log has recorded its start itself; see UseOwnPoints.
+	ownStart      int64 // The start in the log's own file, which has a checksum.
+	isOwnUnclosed bool  // The last writer used the log on its own, and has not closed it.
 }
 
 // Durable returns the offset below which everything was on the device: the recovery point, or

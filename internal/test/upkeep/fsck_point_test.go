@@ -10,6 +10,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/logdir"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/catalog"
@@ -309,4 +310,53 @@ func TestOwnPoint_PassedByCleaner(t *testing.T) {
 	l, err := log.Load(o)
 	d.ok(err)
 	d.ok(errors.Join(l.Abandon(), s.Close(t.Context())))
+}
+
+// Release 0.10.0 has truncated a replica to the batch behind a gap, has appended again, and was killed. Its recovery
+// point is the end of that gap.
+func TestOwnPoint_ReplicaOfEarlierRelease(t *testing.T) {
+	for name, c := range map[string]struct {
+		offsets                        []int64
+		point                          int64
+		isPlain, isClosed, wantsDamage bool
+	}{
+		"same batch again": {offsets: []int64{0, 1, 10}, point: 10},
+		"later batches":    {offsets: []int64{0, 1, 15, 20}, point: 10},
+		"closed":           {offsets: []int64{0, 1, 10}, point: 10, isClosed: true, wantsDamage: true},
+		"not compacted":    {offsets: []int64{0, 1, 10}, point: 3, isPlain: true, wantsDamage: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := &directory{T: t, mem: vfs.NewMem(), tp: refusedTP}
+			d.ok(d.mem.Mkdir(dir, 0o755))
+			o := log.Options{FS: d.mem, Dir: d.path(""), Replicated: true, Config: log.Config{Compact: true}}
+			l, err := log.Open(o.Dir, o)
+			d.ok(err)
+			d.replicate(l, c.offsets...)
+			d.ok(errors.Join(l.Sync(t.Context()), l.Abandon()))
+			points, err := logdir.ReadPoints(d.mem, o.Dir)
+			d.ok(err)
+			d.ok(points.Write(logdir.Points{RecoveryPoint: c.point, HighWatermark: 1, Replicated: true, Closed: c.isClosed}))
+
+			report, err := log.Verify(t.Context(), log.Options{FS: d.mem, Dir: o.Dir}, log.VerifyOptions{Compacted: !c.isPlain})
+			d.ok(err)
+			o.Config.Compact = !c.isPlain
+			plan, err := log.PlanRepair(t.Context(), o, log.RepairOptions{})
+			d.ok(err)
+			if (report.Damage > 0) != c.wantsDamage || (len(plan.Steps) > 0) != c.wantsDamage {
+				t.Errorf("Verify finds %+v, and a repair plans %+v", report.Findings, plan.Steps)
+			}
+			for range 2 {
+				l, err = log.Open(o.Dir, o)
+				if c.wantsDamage && errors.Is(err, log.ErrCorrupt) {
+					continue
+				}
+				d.ok(err)
+				if end := l.Frontiers().LogEnd; c.wantsDamage || end != slices.Max(c.offsets)+1 {
+					t.Errorf("the log opens, and ends at %d", end)
+				}
+				d.ok(l.Abandon())
+				d.wantOffsets(c.offsets...)
+			}
+		})
+	}
 }

@@ -116,7 +116,8 @@ func newVerifier(ctx context.Context, s logscan.Source, o storage.VerifyOptions)
 	if o.FindingsMax <= 0 {
 		o.FindingsMax = storage.DefaultFindingsMax
 	}
-	v := &verifier{ctx: ctx, src: s, vo: o, point: s.Durable(), compacted: o.Compacted || s.Gaps.Compacted}
+	s.Gaps.Compacted = s.Gaps.Compacted || o.Compacted
+	v := &verifier{ctx: ctx, src: s, vo: o, point: s.Durable(), compacted: s.Gaps.Compacted}
 	v.walk = logscan.Walk{Source: &v.src, Visitor: v}
 	v.epochs.last = batch.None
 	v.report.Partition = s.Partition
