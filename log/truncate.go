@@ -54,13 +54,14 @@ func (l *Log) Truncate(ctx context.Context, offset int64) error {
 	return l.finish(ctx, func() error { return l.truncateAt(ctx, &truncation{offset: offset}) })
 }
 
-// Rewind removes the records from offset on, as Truncate does, even if readers can see them. The high watermark
-// then falls to offset. It is for a write-ahead log, whose program knows itself which records are committed.
-// At or beyond the log end, Rewind removes no record and returns nil.
+// Rewind removes the records from offset on, as Truncate does, even if readers can see them. The log end and the
+// high watermark then fall to offset, or to the start of a gap that compaction has left before it. Rewind is for a
+// write-ahead log, whose program knows itself which records are committed. At or beyond the log end, it removes no
+// record and returns nil.
 //
 // The removal is durable when Rewind returns, in both durability modes. After a crash during the call, the log
-// ends at offset, at its old end, or between them. The time that Rewind takes depends on how much it removes,
-// and not on how much it keeps.
+// has its new end, its old end, or one between them. The time that Rewind takes depends on how much it removes.
+// Right after Open, or in an earlier segment, it also reads the segment to cut from its greatest timestamp on.
 //
 // A concurrent read returns the records from before the call or from after it. Later appends reuse the offsets,
 // and nothing reports that to a reader that has passed them. A result that was read with InPlace and has removed

@@ -21,6 +21,9 @@ type active struct {
 	indexer  *Indexer
 	txns     *index.Txn
 	written  [KindSnapshot]int // entries of each index that its file holds, -1: perhaps others; one checkpoint at a time
+	// pairedFrom is the byte from which on the time index has the greatest timestamp up to each entry of the offset
+	// index. Earlier entries come from files, which a power loss can have left from two builds with different intervals.
+	pairedFrom int64
 }
 
 // unwritten is the initial state of the index files of an opened segment, and fresh that
@@ -169,7 +172,7 @@ func (s *Segment) ForAppends(f SegmentFiles, limit int64, later bool) (*Segment,
 func (s *Segment) resume(w *writableFile, x *Indexer, txns *index.Txn, size, allocated, limit int64) {
 	s.size.Store(size)
 	s.resumed.Store(size)
-	a := &active{file: w, indexer: x, txns: txns, written: unwritten}
+	a := &active{file: w, indexer: x, txns: txns, written: unwritten, pairedFrom: size}
 	if w.write {
 		s.addBuffer(a)
 	}

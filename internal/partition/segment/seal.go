@@ -308,13 +308,8 @@ func (s *Segment) Truncated(offset, size, limit int64, interval int) (*Segment, 
 		}
 	}
 	x := NewIndexer(s.Base, offsets, times, int64(interval))
-	from := int64(0)
-	if last, ok := x.Offsets.Last(); ok && s.Unsealed() { // Its Indexer has entered the greatest timestamp up to there.
-		from = last.Pos
-	} else if last, ok := x.TimeIndex.Last(); ok {
-		from = s.Seek(h, last.Offset)
-	}
-	if err := x.recount(h.File, from, size); err != nil {
+	pairedFrom, err := s.recountTimes(h, x, size)
+	if err != nil {
 		return nil, err
 	}
 	n, err := Continue(s.env, SegmentFiles{Base: s.Base, Size: size}, x, txns, size, limit, true)
@@ -322,6 +317,7 @@ func (s *Segment) Truncated(offset, size, limit int64, interval int) (*Segment, 
 		return nil, err
 	}
 	n.inherit(filedOffsets, filedTxns)
+	n.active.pairedFrom = pairedFrom
 	if s.Outcomes.Load() != nil {
 		n.Outcomes.Store(&Outcomes{Until: -1})
 	}
@@ -332,6 +328,29 @@ func (s *Segment) Truncated(offset, size, limit int64, interval int) (*Segment, 
 	}
 	n.growth.begin(size, size)
 	return n, nil
+}
+
+// recountTimes determines the timestamps of x, which has the indexes of the first size bytes of the segment. It
+// returns the pairedFrom of these indexes, so that the next truncation need not read the same batches.
+func (s *Segment) recountTimes(h *Handle, x *Indexer, size int64) (pairedFrom int64, err error) {
+	last, hasEntry := x.Offsets.Last()
+	if hasEntry && s.Unsealed() && last.Pos >= s.active.pairedFrom {
+		return s.active.pairedFrom, x.recount(h.File, last.Pos, size)
+	}
+	from, indexed := int64(0), x.Times.Max
+	if x.TimeIndex.Len() > 0 {
+		from = s.Seek(h, indexed.Offset)
+	}
+	if err := x.recount(h.File, from, size); err != nil {
+		return 0, err
+	}
+	switch {
+	case x.Times.Max == indexed:
+		return min(from+1, size), nil
+	case hasEntry && x.Times.Max.Offset <= last.Offset: // Recovery reads only the batches from the last entry on.
+		return size, x.Finish()
+	}
+	return size, nil
 }
 
 // recount determines the greatest timestamp from the batches after a position, up to which
