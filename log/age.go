@@ -22,22 +22,17 @@ func (l *Log) setModified(s *segment.Segment, t time.Time) error {
 	return errors.Join(vfs.SetModified(f, t), f.Close())
 }
 
-// restoreModified is setModified for a time that the segment had. A shortage is no error, because a newer time only
-// delays a deletion.
-func (l *Log) restoreModified(s *segment.Segment, t time.Time) error {
-	if err := l.setModified(s, t); !vfs.IsShortage(err) {
-		return err
-	}
-	return nil
-}
+// restoreModified is setModified for a time that the segment had. It ignores every error, because a newer time
+// only delays a deletion.
+func (l *Log) restoreModified(s *segment.Segment, t time.Time) { _ = l.setModified(s, t) }
 
 // restoreTimes puts back the times of the recovered segments. It leaves out those with batches above the recovery
 // point, because a power loss may have taken the time of their last write.
-func (p *loader) restoreTimes() error {
+func (p *loader) restoreTimes() {
 	l := p.log
 	isUnchanged := len(p.plan.Cuts) == 0 && (l.o.Clean || p.pace == deferMetadata)
 	if isUnchanged {
-		return nil
+		return
 	}
 	segments := l.view.Load().segments[len(p.plan.Sealed):]
 	for i := range p.plan.Walked {
@@ -45,11 +40,8 @@ func (p *loader) restoreTimes() error {
 		if w.End.Pos == 0 || w.Durable < w.End.Pos {
 			continue
 		}
-		if err := l.restoreModified(segments[i], p.plan.Listing.Modified(w.Files.Base)); err != nil {
-			return err
-		}
+		l.restoreModified(segments[i], p.plan.Listing.Modified(w.Files.Base))
 	}
-	return nil
 }
 
 // trimActive is Segment.Trim for the active segment of a log that takes no more appends.
@@ -58,13 +50,14 @@ func (l *Log) trimActive() error {
 		return l.active.Trim()
 	}
 	info, err := l.o.FS.Stat(l.active.Path(segment.KindLog))
-	if err != nil {
-		return err
+	if err != nil { // Only the time is unknown; see restoreModified.
+		return l.active.Trim()
 	}
 	if err := l.active.Trim(); err != nil {
 		return err
 	}
-	return l.restoreModified(l.active, info.ModTime())
+	l.restoreModified(l.active, info.ModTime())
+	return nil
 }
 
 // activeSince returns the time in ms from which the age of the active segment counts after a start, if its timestamps

@@ -140,7 +140,7 @@ func (p *loader) recover(ctx context.Context) (Recovery, error) {
 		func() error { return p.renew(ctx) },
 		func() error { return p.rewrite(ctx, r) },
 		p.reopenWalked,
-		p.restoreTimes,
+		func() error { p.restoreTimes(); return nil },
 		func() error { _, err := l.repairIndexes(); return err },
 		p.dropSnapshots,
 		p.dropIdleTimes,

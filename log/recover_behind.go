@@ -182,10 +182,10 @@ func (l *Log) rewriteLength() (*segment.Segment, error) {
 		// An append needs room first, which it cannot get meanwhile. So no write is under way.
 		found := &l.postponed.deferredSyncs
 		isAsFound := active.Room() == 0 && active.Size() == found.size && l.front.LogEnd() == l.opening.end
-		if !isAsFound || found.size == 0 {
-			return nil
+		if isAsFound && found.size > 0 {
+			l.restoreModified(active, found.modified)
 		}
-		return l.restoreModified(active, found.modified)
+		return nil
 	})
 	return active, errors.Join(err, f.Close())
 }

@@ -134,9 +134,7 @@ func (c *Cleaned) Finish(modified time.Time) error {
 	if err := errors.Join(c.write(), c.indexer.Finish()); err != nil {
 		return err
 	}
-	if err := vfs.SetModified(c.files[KindLog], modified); err != nil {
-		return err
-	}
+	_ = vfs.SetModified(c.files[KindLog], modified) // A newer time only delays a deletion, but an error would prevent it.
 	for k, content := range [KindSnapshot][]byte{KindOffsetIndex: c.indexer.Offsets.AppendTo(nil, 0),
 		KindTimeIndex: c.indexer.TimeIndex.AppendTo(nil, 0), KindTxnIndex: c.txns.AppendTo(nil, 0)} {
 		f, err := c.files[k], error(nil)
