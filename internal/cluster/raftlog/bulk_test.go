@@ -13,6 +13,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/oncelog/oncelog/internal/partition/quorum"
+	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -314,4 +315,16 @@ func FuzzDecodeOutline(f *testing.F) {
 			t.Errorf("%x is encoded again as %x", b, again)
 		}
 	})
+}
+
+func TestFill_FailureKeepsItsCause(t *testing.T) {
+	for cause, isKept := range map[error]bool{syscall.EIO: true, syscall.EROFS: true, syscall.ENOSPC: false, syscall.ENOENT: false} {
+		err := failureOf(&vfs.FailedSyncError{Cause: cause})
+		if errors.Is(err, cause) != isKept || !strings.Contains(err.Error(), cause.Error()) {
+			t.Errorf("after %v the error is %q, and wraps its cause: %t", cause, err, !isKept)
+		}
+		if vfs.IsShortage(vfs.SyncCause(err)) || datadir.ConcernsFile(vfs.SyncCause(err)) {
+			t.Errorf("the store would take %q for a shortage, or for damage in a partition", err)
+		}
+	}
 }

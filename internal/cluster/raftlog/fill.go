@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/bufpool"
 	"github.com/oncelog/oncelog/internal/cluster/pins"
+	"github.com/oncelog/oncelog/internal/partition/quorum"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -153,11 +154,21 @@ func (l *Log) fillLocked(f *file, due []*outline, other []byte) error {
 	case err == nil, errors.Is(err, fs.ErrClosed), vfs.IsShortage(err) && !vfs.IsFailedSync(err):
 		return err
 	}
-	x.failure = fmt.Errorf("the Raft log has failed: %v", err) // It is no shortage, whatever its cause.
+	x.failure = failureOf(err)
 	if x.failed != nil {
 		x.failed(x.failure)
 	}
 	return x.failure
+}
+
+// failureOf returns the error of all fillings after one has failed. The store gets it from an operation on a segment,
+// so it wraps no cause that the store would wait out, or take for a segment that is already removed.
+func failureOf(err error) error {
+	cause := vfs.SyncCause(err)
+	if vfs.IsShortage(cause) || errors.Is(cause, fs.ErrNotExist) {
+		return fmt.Errorf("%w: %v", quorum.ErrLogFailed, err)
+	}
+	return fmt.Errorf("%w: %w", quorum.ErrLogFailed, cause)
 }
 
 // writePlaces makes the data of some entries durable in their places. Of a damaged entry it keeps the intact batches.

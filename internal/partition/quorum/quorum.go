@@ -26,6 +26,8 @@ var (
 	ErrNotLeader = errors.New("oncelog: this node does not lead its cluster")
 	// ErrClusterFull: records are refused, although the disk of this node may have space.
 	ErrClusterFull = fmt.Errorf("%w: the leader, or most nodes of the cluster, have little space left; delete topics or records, or add space", vfs.ErrNoSpace)
+	// ErrLogFailed: a change of a segment needed a write to the Raft log, which has failed. The segment is not at fault.
+	ErrLogFailed = errors.New("the Raft log has failed")
 	// ErrUnknownEntry: a newer program wrote the entry.
 	ErrUnknownEntry = errors.New("oncelog: unknown entry; this node needs a newer program")
 	// ErrNotAsAppended: a log cannot give a copy its batches as they were appended, only its files.

@@ -17,6 +17,7 @@ import (
 	"github.com/oncelog/oncelog/internal/cluster/node"
 	"github.com/oncelog/oncelog/internal/cluster/replica"
 	"github.com/oncelog/oncelog/internal/test/rig"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -519,5 +520,14 @@ func (h *history) detachOne() {
 	}
 	if err := errors.Join(h.model.compare(s), s.Close(ctx)); err != nil {
 		h.fail("detached node %d: %v", p.number, err)
+	}
+}
+
+// TestHistories_FailedSyncDuringStop plays a history in which a sync of the Raft log fails while a node trims its
+// segments. The error of Close must wrap that cause.
+func TestHistories_FailedSyncDuringStop(t *testing.T) {
+	sample.Slow(t)
+	if _, v := simulate(t, 11544172800586299482, runHistory); v != nil {
+		t.Fatal(v.What)
 	}
 }
