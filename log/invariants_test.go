@@ -47,6 +47,7 @@ func TestAssertions_OfProducersFail(t *testing.T) {
 		{"for a marker that aborts {", func() { l.assertIndexed(&marker, 1) }},
 	} {
 		t.Run(c.rule, func(t *testing.T) {
+			defer invariant.AllowRecover()()
 			defer func() {
 				if text, _ := recover().(string); !strings.Contains(text, c.rule) {
 					t.Errorf("the panic is %q", text)

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/oncelog/oncelog/internal/basics/invariant"
 )
 
 // crashes is the number of clones in tests that expect every possible outcome.
@@ -343,6 +345,7 @@ func TestReadOnlyMappingIsChecked(t *testing.T) {
 	wantOutcomes(t, fsys, evenly(seeded(1)), letters(t, "f"), "abc", "Abc")
 	must(t, f.Sync())
 	m.Bytes()[1] = 'x'
+	defer invariant.AllowRecover()()
 	defer func() {
 		if recover() == nil {
 			t.Error("a write through a read-only mapping is not found")

@@ -42,7 +42,7 @@ func (h *Handover) LockOrHandOver() bool {
 // TryLock implements Mutex. Handovers call LockOrHandOver instead, so that they do not compile with a sync.Mutex.
 func (h *Handover) TryLock() bool { return h.LockOrHandOver() }
 
-// AssertHeld panics if h is not locked. Without the build tag "invariants" it does nothing.
+// AssertHeld ends the process if h is not locked. Without the build tag "invariants" it does nothing.
 func (h *Handover) AssertHeld() {
 	if invariant.Enabled {
 		invariant.Held(&h.mu)

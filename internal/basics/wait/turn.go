@@ -54,7 +54,7 @@ func (t *Turn) Unlock() {
 	}
 }
 
-// AssertHeld panics if the turn is free. Without the build tag "invariants" it does nothing.
+// AssertHeld ends the process if the turn is free. Without the build tag "invariants" it does nothing.
 func (t *Turn) AssertHeld() {
 	if invariant.Enabled && !t.held.Load() {
 		invariant.Check(false, "a function was called without the turn that it needs")

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/invariant"
 	"github.com/oncelog/oncelog/internal/test/chance"
 )
 
@@ -33,6 +34,7 @@ func Guard(seed uint64, trace *[]string, history func()) (v *Violation) {
 		debug.SetTraceback("all")
 		panic(fmt.Sprintf("seed %d is stuck", seed))
 	}).Stop()
+	defer invariant.AllowRecover()()
 	defer func() {
 		switch r := recover().(type) {
 		case nil:

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/oncelog/oncelog/internal/basics/invariant"
 )
 
 func TestInvariants_WrongCalls(t *testing.T) {
@@ -21,6 +23,7 @@ func TestInvariants_WrongCalls(t *testing.T) {
 			var f Frontiers
 			f.SetStart(5)
 			f.Init(FollowsCaller, 10, 20, 8)
+			defer invariant.AllowRecover()()
 			defer func() {
 				if got := fmt.Sprint(recover()); !strings.Contains(got, want) {
 					t.Errorf("got the panic %s, want %q", got, want)

@@ -166,9 +166,7 @@ func (j *Journal) launch(f *flight, run []entry, began time.Time) {
 	j.flights.spare = j.flights.spare[:len(j.flights.spare)-1]
 	j.flights.list = append(j.flights.list, f)
 	j.take(run)
-	j.queue.mu.Lock()
-	j.advanceLocked()
-	j.queue.mu.Unlock()
+	j.advance()
 	switch {
 	case !j.o.Manual:
 		j.workers.Add(1)
@@ -299,9 +297,7 @@ func (j *Journal) rewind(first *flight) {
 	j.chain.pass(first.header.sequence, first.header.chain)
 	j.flights.repeats, j.progress = true, true
 	j.flights.unproven.Store(true)
-	j.queue.mu.Lock()
-	defer j.queue.mu.Unlock()
-	j.advanceLocked()
+	j.advance()
 }
 
 // prove writes a run without entries if the journal has fallen idle after overlapping runs or

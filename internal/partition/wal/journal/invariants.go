@@ -5,13 +5,15 @@ import "github.com/oncelog/oncelog/internal/basics/invariant"
 // This file checks the invariants that stand at the fields of Handle, entry, queue and Journal. Its functions are
 // empty in a release build.
 
-// assertFollows runs before a frame is queued.
+// assertFollows runs before a frame is queued, with queue.mu held. It fails without that lock; see Journal.advance.
 func (h *Handle) assertFollows(f *Frame) {
 	if !invariant.Enabled {
 		return
 	}
 	if f.Kind != KindTruncation && f.First < h.next {
+		h.journal.queue.mu.Unlock()
 		invariant.Check(false, "frame %+v follows one that ends at offset %d", *f, h.next)
+		h.journal.queue.mu.Lock() // A seeded bug can turn the assertions off.
 	}
 	h.next = f.Next
 }
