@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"time"
 
 	"github.com/oncelog/oncelog"
@@ -38,6 +40,7 @@ var ways = []way{
 		write:  func(r *run) { r.last = r.put(events, record{"key", marked}, record{"stays", large}) },
 		remove: (*run).deleteMarked,
 	},
+	{name: "DeleteRecords in a large segment", write: writeInLargeSegment, remove: (*run).deleteMarked},
 	{name: "DeleteRecords again and again", remove: func(r *run) {
 		r.deleteMarked()
 		r.eachSecond = func(s *oncelog.Store) error { return deleteBelow(r.ctx, s, events, -1) }
@@ -108,6 +111,15 @@ var ways = []way{
 func writeMarked(r *run) {
 	r.put(events, record{"key", marked})
 	r.last = r.put(events, record{"key", marked + large})
+}
+
+// writeInLargeSegment stores the value before 1.5 MiB of records that stay. Segments above 1 MiB are rewritten by other
+// code than smaller ones.
+func writeInLargeSegment(r *run) {
+	writeMarked(r)
+	for i := range 6 {
+		r.put(events, record{fmt.Sprint("stays ", i), strings.Repeat("x", 256<<10)})
+	}
 }
 
 // writeMarkedForGood stores the value so that compaction keeps it.
