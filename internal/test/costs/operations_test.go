@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -243,6 +244,31 @@ var nodeOperations = []operation{
 		appendBulk(&s.client, bills, s.sample.size/10)
 		deleteTopic(s, bills)
 	}},
+	{name: "one node: a minute with a deletion in each second", needs: needs{touches: allPartitions, why: "Each erasure of the Raft log takes a checkpoint, which visits all partitions."}, run: steadyDeletions},
+}
+
+// steadyDeletions makes a node erase its Raft log as often as it may.
+func steadyDeletions(s *site) {
+	const seconds = 60
+	tp := oncelog.TopicPartition{Topic: "trimmed"}
+	check(s.store.CreateTopic(ctx, tp.Topic, oncelog.TopicConfig{}))
+	for range seconds {
+		s.builder.Reset(s.batch[:0], batch.Plain)
+		s.builder.Add(time.Now().UnixMilli(), message.Key, value)
+		s.batch = must(s.builder.Finish())
+		must(s.store.Append(ctx, tp, s.batch, oncelog.AppendOptions{}))
+	}
+	p := must(s.store.Find(tp))
+	var slept time.Duration
+	s.count(func() {
+		for offset := range int64(seconds) {
+			must(p.DeleteRecords(ctx, offset+1))
+			began := time.Now()
+			sleep(time.Second)
+			slept += time.Since(began)
+		}
+	})
+	s.cost[micros] -= slept.Microseconds()
 }
 
 func open(s *site) {
