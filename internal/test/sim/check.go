@@ -146,7 +146,7 @@ func (h *history) reconcile(p *partition, l *log.Log, lost loss) {
 	again := p.end() < p.maxVisible
 	p.maxVisible, p.highWatermark = min(p.maxVisible, p.end()), f.HighWatermark
 	clear(p.verified)
-	if !p.reconcileEpochs(storedEpochs(l), p.start) {
+	if !p.reconcileEpochs(storedEpochs(l), p.start, func() int64 { return h.firstLeft(p, l) }) {
 		h.fail("%s has leader epochs %+v, the model %+v", p.tp, storedEpochs(l), p.epochs)
 	}
 	h.checkNewEpoch(p, l, again)

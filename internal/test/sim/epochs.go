@@ -115,8 +115,9 @@ func (p *partition) floor(start int64) (epoch, bool) {
 }
 
 // reconcileEpochs adopts the epochs of a log that was opened, or in which changing them failed.
-// It returns false if they are not among the possible ones.
-func (p *partition) reconcileEpochs(found []checkpoint.EpochEntry, start int64) bool {
+// It returns false if they are not among the possible ones. firstLeft returns the offset of the first batch
+// that compaction has left.
+func (p *partition) reconcileEpochs(found []checkpoint.EpochEntry, start int64, firstLeft func() int64) bool {
 	end := p.end()
 	base := dropEpochs(p.epochs, end+1)
 	options := [][]epoch{base}
@@ -154,20 +155,31 @@ func (p *partition) reconcileEpochs(found []checkpoint.EpochEntry, start int64) 
 	if p.removedWhenFull && start == end && p.storedEpoch() <= p.given {
 		options = append(options, nil)
 	}
-	// After such a compaction, the epochs are known from the first batch that is left.
-	if p.removedWhenFull && len(p.passes) > 0 && len(found) > 0 {
-		options = append(options, epochsFrom(base, found[0].Start))
-	}
-	p.removedWhenFull = false
-	for _, o := range options {
+	adopt := func(o []epoch) bool {
 		o = epochsFrom(o, start)
-		if slices.Equal(entriesOf(o), found) {
-			p.epochs = o
-			if n := len(o); n > 0 && o[n-1].Start == end { // its file may outlive a batch of a later epoch there
-				p.possibleEpochs = []epoch{o[n-1]}
-			}
-			return true
+		if !slices.Equal(entriesOf(o), found) {
+			return false
 		}
+		p.epochs = o
+		if n := len(o); n > 0 && o[n-1].Start == end { // its file may outlive a batch of a later epoch there
+			p.possibleEpochs = []epoch{o[n-1]}
+		}
+		return true
 	}
-	return false
+	mayLackFile := p.removedWhenFull && len(p.passes) > 0
+	p.removedWhenFull = false
+	// After such a compaction, the epochs are known from the first batch that is left.
+	return slices.ContainsFunc(options, adopt) || (mayLackFile && adopt(epochsFrom(base, firstLeft())))
+}
+
+// firstLeft returns the offset of the first batch of a compacted log, whose batches the rules of compaction have
+// accepted. It returns the log start if there is none.
+func (h *history) firstLeft(p *partition, l *log.Log) int64 {
+	if !h.judge(p, l) {
+		panic(inconclusive{})
+	}
+	if len(p.found) == 0 {
+		return p.start
+	}
+	return p.found[0].BaseOffset
 }
