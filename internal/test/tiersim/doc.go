@@ -53,8 +53,8 @@
 //   - after a crash or an upgrade, no store takes a new id or keeps a point;
 //   - a wrong bucket shows in the metrics, and costs neither records nor points;
 //   - after the last repair every such record is read, found by time and restored, and uploaded
-//     transactions have their outcomes. Only if the store has run without its table may a repair
-//     report the record as lost instead, and its object then stays;
+//     transactions have their outcomes. Only if the store has run without its table, and the disk has
+//     then lost the end of the log, may a repair report an inherited record there as lost. Its object stays;
 //   - verify and repair call no directory sound whose segments lack records that the bucket has, and a
 //     repair names the restore point with the offsets that it gives up;
 //   - a store without its manifest creates state topics, and the partition of a deleted topic is refused;
