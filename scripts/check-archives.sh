@@ -89,7 +89,7 @@ want orders oncelog dump data/orders-0
 want '' oncelog recover data
 want '' oncelog repair data
 want accounts oncelog compact data --topic accounts
-want apples oncelog consume copy --topic orders --isolation read_committed
+want apples oncelog consume copy --topic orders
 
 for n in 1 2 3; do
 	serve --data "n$n" --listen "$host:909$n" --node "$n" --cluster "1=$host:9191,2=$host:9192,3=$host:9193"

@@ -57,7 +57,7 @@ func TestConsume_RemoteEndsBehindAbortedRecord(t *testing.T) {
 	aborted := begin("aborted")
 	begin("ongoing")
 	mustSucceed(t, aborted.Abort(t.Context()))
-	got, err := runClient(nil, "consume", "--server", b.Addr(), "--topic", "t", "--isolation", "read_committed", "--format", "%v.")
+	got, err := runClient(nil, "consume", "--server", b.Addr(), "--topic", "t", "--format", "%v.")
 	if got != "committed." || err != nil {
 		t.Errorf("got %q, %v", got, err)
 	}

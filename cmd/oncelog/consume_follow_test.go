@@ -161,8 +161,8 @@ func TestConsume_FollowTransactions(t *testing.T) {
 		}
 	}
 	written(t, s, "before")
-	committed := startFollow(t, dir, "--topic", "t", "--isolation", "read_committed", "--max", "4")
-	all := startFollow(t, dir, "--topic", "t", "--max", "6")
+	committed := startFollow(t, dir, "--topic", "t", "--max", "4")
+	all := startFollow(t, dir, "--topic", "t", "--isolation", "read_uncommitted", "--max", "6")
 	committed.want(t, "before")
 	transaction(batch.Producer{ID: 7}, "aborted", func() {
 		all.want(t, "before", "aborted")

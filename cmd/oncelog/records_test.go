@@ -131,13 +131,13 @@ func (s shop) save(content string) (path string) {
 func TestConsume_Selection(t *testing.T) {
 	sample.Slow(t)
 	inShops(t, func(s shop) {
-		const committed = " --isolation read_committed"
+		const uncommitted = " --isolation read_uncommitted"
 		for flags, want := range map[string]string{ // The values are sorted.
 			"orders --from -2":                            "v8 v8 v9 v9",
-			"bills --from -3" + committed:                 "c1 c2 c3",
-			"bills --from -5":                             "c3 o x x x",
-			"bills --from -100" + committed:               "c0 c1 c2 c3",
-			"bills --until -1h" + committed:               "c0 c1 c2 c3", // The markers are newer.
+			"bills --from -3":                             "c1 c2 c3",
+			"bills --from -5" + uncommitted:               "c3 o x x x",
+			"bills --from -100":                           "c0 c1 c2 c3",
+			"bills --until -1h":                           "c0 c1 c2 c3", // The markers are newer.
 			"prices --from -2":                            "b c",
 			"prices --until 20":                           "a b",
 			"prices,orders --topic prices --from -1":      "c v9 v9",

@@ -74,7 +74,7 @@ func TestTxn_Prepared(t *testing.T) {
 			}
 			s.want(2, "has no prepared transaction", "txn resolve WHERE lost --force commit --prepared-id", lost)
 			s.column("txn describe WHERE kept", "transaction", "last_committed_id", kept)
-			if got := s.want(0, "", "consume WHERE --topic orders --isolation read_committed --format %v"); got != "kept" {
+			if got := s.want(0, "", "consume WHERE --topic orders --format %v"); got != "kept" {
 				t.Errorf("readers get %q, want only the committed record", got)
 			}
 		})
@@ -109,5 +109,5 @@ func (s *site) resolvePrepared(node int, prepared string) {
 	s.want(2, "is prepared", "txn abort shop"+server)
 	s.want(0, "CompleteCommit", "txn resolve shop --force commit --prepared-id "+prepared+server)
 	s.page(node, "metrics", "\noncelog_transactions_prepared 0\n")
-	s.want(0, "paid", "consume --topic events --isolation read_committed"+server)
+	s.want(0, "paid", "consume --topic events"+server)
 }

@@ -16,7 +16,7 @@ start_broker --topic java-due,librdkafka-due,franz-go-due,commands
 
 # delivers INPUT COMMAND…: after the program, the destination gets exactly its two timers.
 delivers() {
-	local read=("$ONCELOG" consume --server "$BROKER" --isolation read_committed --format '%v\n')
+	local read=("$ONCELOG" consume --server "$BROKER" --format '%v\n')
 	timeout 90 "${@:2}" "$BROKER" "$1" &&
 		diff <(timeout 60 "${read[@]}" --topic "$1-due" --follow --max 2) <(printf '%s\n' replacement kept) &&
 		diff <("${read[@]}" --topic "$1-due") <(printf '%s\n' replacement kept) &&

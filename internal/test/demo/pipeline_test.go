@@ -68,7 +68,7 @@ func TestPipeline_InKafkaDirectory(t *testing.T) {
 	_, err = j.finish(ctx)
 	must(t, err)
 	run(program, "verify", j.data())
-	bills := run(program, "consume", j.data(), "--topic", "bills", "--from", "earliest", "--isolation", "read_committed", "--format", `%o\n`)
+	bills := run(program, "consume", j.data(), "--topic", "bills", "--from", "earliest", "--format", `%o\n`)
 	if got := bytes.Count(bills, []byte("\n")); int64(got) != j.Orders {
 		t.Errorf("consume prints %d bills, want %d", got, j.Orders)
 	}

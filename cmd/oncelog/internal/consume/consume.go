@@ -105,7 +105,7 @@ func (c *consumer) addFlags(cmd *cobra.Command, given *options) {
 	flags.StringVar(&given.from, "from", "earliest",
 		"earliest, earliest-local, latest, an offset, -N for the last N records, a time, or a time ago such as -1h")
 	flags.StringVar(&given.until, "until", "", "stop before this offset or time")
-	flags.StringVar(&given.isolation, "isolation", log.ReadUncommitted.String(), "read_uncommitted or read_committed")
+	flags.StringVar(&given.isolation, "isolation", log.ReadCommitted.String(), "read_committed or read_uncommitted")
 	flags.Int64VarP(&c.max, "max", "n", 0, "print at most so many records; 0: all")
 	flags.BoolVarP(&c.follow, "follow", "f", false, "wait for more at the end, until Ctrl-C")
 	flags.StringVar(&c.groupName, "group", "",
@@ -145,6 +145,8 @@ type consumer struct {
 	unmatched int64              // records that the filter left out
 	ended     bool               // everything available was printed
 	code      int                // exit code of partitions that failed while others were read
+
+	holds map[topic.Partition]hold // for --follow
 }
 
 // parse checks the flags that cobra does not check.
@@ -227,7 +229,7 @@ func (c *consumer) consume(ctx context.Context) error {
 		if err := c.print.out.Flush(); err != nil {
 			return ui.ErrOutput
 		}
-		if err := c.source.await(ctx); err != nil {
+		if err := c.await(ctx); err != nil {
 			return err
 		}
 	}

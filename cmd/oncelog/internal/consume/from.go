@@ -107,7 +107,16 @@ func (c *consumer) find(ctx context.Context, p *partitionReader) (at int64, err 
 	case startLocal:
 		return p.log.LocalStart(), nil
 	case startTime:
-		return atTime(c.from.at)
+		at, err := atTime(c.from.at)
+		if err != nil || at < end || end == f.HighWatermark {
+			return at, err
+		}
+		// The time can be behind an ongoing transaction, and --follow must not print the older records there.
+		hidden, err := p.log.OffsetForTime(c.from.at, log.ReadUncommitted)
+		if hidden.Offset < 0 {
+			return f.HighWatermark, err
+		}
+		return max(hidden.Offset, end), err
 	case startOffset:
 		if c.from.at < f.LogStart || c.from.at > f.LogEnd {
 			return 0, &rangeError{partition: p.Partition, offset: c.from.at, start: f.LogStart, next: f.LogEnd}

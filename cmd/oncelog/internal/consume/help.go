@@ -3,10 +3,9 @@ package consume
 import "github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 
 // consumeHelp is the description in 'oncelog consume --help'.
-const consumeHelp = `Print the records of one or more topics, as Kafka's Java consumer would deliver
-them. DIR is a log directory; name all directories of a broker that has several
-(log.dirs). DIR may also be a copy of one partition's directory, which needs no
---topic.
+const consumeHelp = `Print the committed records of one or more topics. DIR is a log directory; name
+all directories of a broker that has several (log.dirs). DIR may also be a copy
+of one partition's directory, which needs no --topic.
 
 Without --partition, the records of all partitions are merged by their
 timestamps. Each partition keeps its order, and the output names the partition
@@ -59,10 +58,10 @@ to %v and %s.
   \n  line end              \t  tab; also \r, \\, and \x1f for a byte in hex
 A terminal gets escapes such as \x1b for the control characters in a record.
 
-Control records are left out, and with --isolation read_committed the records of
-aborted transactions and everything from the first ongoing transaction on. A
-summary on standard error says what was left out. The end of the log counts as
-the high watermark.
+Control records are left out. So are the records of aborted transactions and
+everything from the first ongoing transaction on, unless --isolation is
+read_uncommitted. A summary on standard error says what was left out. The end of
+the log counts as the high watermark.
 
 The command only reads and takes no lock, so the directory may be in use or
 crashed. It does not show records that recovery would cut. A damaged batch ends
@@ -70,8 +69,8 @@ the output of its partition, and the error names the --from that skips it.
 
 With --server the records come from a running broker, oncelog's or any other, up
 to where its partitions ended at the start. They are printed as they arrive, not
-merged by time, and the summary counts only what the filters left out. --follow
-also reads partitions that are added, and waits for a broker that is gone.
+merged by time, and the summary does not count aborted records. --follow also
+reads partitions that are added, and waits for a broker that is gone.
 
 --group joins a consumer group, reads its assigned partitions from their
 committed offsets, and commits each record after printing it. --from applies
@@ -94,7 +93,11 @@ Exit status: 0 all is printed, or Ctrl-C ended --follow, 1 damage found, 2 any
 other error (wrong usage and offsets out of range included), or stopped.`
 
 const consumeExamples = `  # all committed records of a topic
-  oncelog consume /var/lib/kafka/data --topic orders --isolation read_committed
+  oncelog consume /var/lib/kafka/data --topic orders
+
+  # also the records of aborted and ongoing transactions
+  oncelog consume /var/lib/kafka/data --topic orders \
+      --isolation read_uncommitted
 
   # key and value, as kcat -f prints them
   oncelog consume /var/lib/kafka/data --topic orders --format '%p:%o %k %v\n'

@@ -18,6 +18,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/scan"
+	"github.com/oncelog/oncelog/log"
 )
 
 // remoteConsumer is one run of consume with a broker.
@@ -29,6 +30,7 @@ type remoteConsumer struct {
 	listed  time.Time // when the partitions were last asked for
 	scanner client.Scanner
 	left    map[topic.Partition]*unprinted // partitions that are not printed to their end
+	held    held                           // at the start, unless it follows
 	group   *membership                    // nil: it joins none
 }
 
@@ -37,7 +39,7 @@ type unprinted struct{ next, end int64 }
 
 // runRemote prints the records that a broker has.
 func (c *consumer) runRemote(ctx context.Context) (err error) {
-	r := &remoteConsumer{consumer: c, left: map[topic.Partition]*unprinted{}}
+	r := &remoteConsumer{consumer: c, left: map[topic.Partition]*unprinted{}, held: held{}}
 	// Markers show that the end of a partition is reached.
 	options := []kgo.Opt{
 		kgo.FetchIsolationLevel(client.Level(c.isolation)), kgo.KeepControlRecords(),
@@ -62,6 +64,9 @@ func (c *consumer) runRemote(ctx context.Context) (err error) {
 	c.progress.Done()
 	unwritten := c.print.out.Flush()
 	c.reportLeftOut()
+	if err == nil && !c.full() {
+		c.noteHeld(r.held)
+	}
 	switch {
 	case unwritten != nil:
 		return fmt.Errorf("write the output: %w", unwritten)
@@ -101,8 +106,13 @@ func (r *remoteConsumer) printAll(ctx context.Context) error {
 			return cmp.Or(err, ctx.Err())
 		case r.print.out.Failed() || r.follow && r.print.out.Flush() != nil:
 			return ui.ErrOutput
-		case r.follow && r.group == nil && r.source.index == allPartitions && time.Since(r.listed) > listEvery:
-			_ = r.broker.Within(ctx, r.assignAdded) // --follow outlasts a broker that is away, and asks again
+		case r.follow && !r.full() && time.Since(r.listed) > listEvery:
+			if r.group == nil && r.source.index == allPartitions {
+				_ = r.broker.Within(ctx, r.assignAdded) // --follow outlasts a broker that is away, and asks again
+			}
+			if r.isolation == log.ReadCommitted {
+				r.watchBroker(ctx)
+			}
 			r.listed = time.Now()
 		case r.follow || fetched:
 			r.moved = time.Now()

@@ -17,7 +17,6 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/topic"
-	"github.com/oncelog/oncelog/log"
 )
 
 // listedPartition has the offsets that the broker lists for a partition at the start.
@@ -26,6 +25,7 @@ type listedPartition struct {
 	start int64 // the first offset that --from allows
 	until int64 // the answer for the time of --until, if that is a time
 	end   int64 // the end of what the isolation level shows
+	high  int64 // the high watermark
 }
 
 // assign finds where to begin and to end in each partition, and starts fetching.
@@ -47,8 +47,8 @@ func (r *remoteConsumer) assign(ctx context.Context) error {
 	r.print.placed, r.listed = len(partitions) > 1, time.Now()
 	var outside []error
 	for _, p := range partitions {
-		if at := r.from.at; r.from.kind == startOffset && (at < p.start || at > p.end) {
-			outside = append(outside, fmt.Errorf("--from %d: %s starts at %d and ends at %d", at, p, p.start, p.end))
+		if at := r.from.at; r.from.kind == startOffset && (at < p.start || at > p.high) {
+			outside = append(outside, fmt.Errorf("--from %d: %s starts at %d and ends at %d", at, p, p.start, p.high))
 		}
 	}
 	if len(outside) > 0 && len(outside) == len(partitions) {
@@ -60,6 +60,11 @@ func (r *remoteConsumer) assign(ctx context.Context) error {
 	ranges, err := r.rangesOf(ctx, partitions)
 	if err != nil {
 		return err
+	}
+	for _, p := range partitions {
+		if p.end < p.high && ranges[p.Partition].end == p.end { // Otherwise --until stops earlier, or --follow waits.
+			r.held[p.Partition] = p.end
+		}
 	}
 	if r.group != nil {
 		r.group.ranges = ranges
@@ -112,7 +117,7 @@ func (r *remoteConsumer) rangeOf(ctx context.Context, p listedPartition) (unprin
 	case startLatest:
 		at = p.end
 	case startOffset:
-		at = min(max(r.from.at, p.start), p.end)
+		at = min(max(r.from.at, p.start), p.high)
 	case startTime:
 		if at, err = records.AtTime(ctx, r.from.at, p.start, p.end); err != nil {
 			return unprinted{}, err
@@ -161,7 +166,13 @@ func (r *remoteConsumer) listPartitions(ctx context.Context, name string) (all [
 	if err != nil {
 		return nil, err
 	}
-	starts, untils, ends, err := r.listOffsets(ctx, name)
+	starts, startErr := r.listStarts(ctx, name)
+	highs, ends, endErr := r.listEnds(ctx, name)
+	untils := ends
+	if r.until.kind == endTime {
+		untils, err = r.admin.ListOffsetsAfterMilli(ctx, client.ListedTime(r.until.at), name)
+	}
+	err = cmp.Or(startErr, endErr, err) // After an error some partitions are missing.
 	for _, index := range numbers {
 		p := listedPartition{Partition: topic.Partition{Topic: name, Index: index}}
 		var failed error
@@ -172,7 +183,9 @@ func (r *remoteConsumer) listPartitions(ctx context.Context, name string) (all [
 			}
 			return o.Offset
 		}
-		if p.start, p.until, p.end = offset(starts), offset(untils), offset(ends); failed != nil {
+		p.start, p.until, p.end, p.high = offset(starts), offset(untils), offset(ends), offset(highs)
+		p.high = max(p.high, p.end) // It was listed earlier.
+		if failed != nil {
 			return nil, fmt.Errorf("offsets of %s: %w", p, failed)
 		}
 		all = append(all, p)
@@ -180,31 +193,18 @@ func (r *remoteConsumer) listPartitions(ctx context.Context, name string) (all [
 	return all, nil
 }
 
-// listOffsets returns the offsets of listedPartition for a topic. After an error some partitions are missing.
-func (r *remoteConsumer) listOffsets(ctx context.Context, name string) (
-	starts, untils, ends kadm.ListedOffsets, err error,
-) {
+// listStarts returns the first offsets that --from allows in a topic.
+func (r *remoteConsumer) listStarts(ctx context.Context, name string) (kadm.ListedOffsets, error) {
 	switch r.from.kind {
 	case startTime:
-		starts, err = r.admin.ListOffsetsAfterMilli(ctx, client.ListedTime(r.from.at), name)
+		return r.admin.ListOffsetsAfterMilli(ctx, client.ListedTime(r.from.at), name)
 	case startLocal:
-		starts, err = r.admin.ListLocalLogStartOffsets(ctx, name)
-	default:
-		starts, err = r.admin.ListStartOffsets(ctx, name)
+		return r.admin.ListLocalLogStartOffsets(ctx, name)
 	}
-	list := r.admin.ListEndOffsets
-	if r.isolation == log.ReadCommitted {
-		list = r.admin.ListCommittedOffsets
-	}
-	ends, endErr := list(ctx, name)
-	if r.until.kind != endTime {
-		return starts, ends, ends, cmp.Or(err, endErr)
-	}
-	untils, untilErr := r.admin.ListOffsetsAfterMilli(ctx, client.ListedTime(r.until.at), name)
-	return starts, untils, ends, cmp.Or(err, endErr, untilErr)
+	return r.admin.ListStartOffsets(ctx, name)
 }
 
-// listEvery is how often --follow asks for new partitions.
+// listEvery is how often --follow asks for new partitions, and for ongoing transactions.
 const listEvery = 2 * time.Second
 
 // assignAdded starts fetching the partitions that were added to the topics, from their start.

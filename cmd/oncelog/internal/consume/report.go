@@ -59,6 +59,7 @@ func (c *consumer) reportEnds() {
 		}
 		c.reportEnd(p, name)
 	}
+	c.noteHeld(c.heldInFiles())
 }
 
 // ongoingMax is how many ongoing transactions are listed.

@@ -18,6 +18,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/log"
 )
 
 // shareConsumer is one run of consume in a share group.
@@ -54,6 +55,7 @@ func (c *consumer) checkShare(flags *pflag.FlagSet) error {
 // runShare prints and accepts the records that a share group delivers. With places, --from sets the start
 // of the partitions that have none.
 func (c *consumer) runShare(ctx context.Context, places bool) (err error) {
+	c.isolation = log.ReadUncommitted // It applies only to --from. The group's own level selects the records.
 	s := &shareConsumer{remoteConsumer: remoteConsumer{consumer: c}}
 	if s.client, err = c.broker.Connect(ctx); err != nil {
 		return err
