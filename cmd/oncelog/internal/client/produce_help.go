@@ -5,8 +5,9 @@ import "github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 // produceHelp is the description in 'oncelog produce --help'.
 const produceHelp = `Send each line of FILE, or of standard input, as a record to a broker:
 'oncelog serve', Apache Kafka, or another one. The producer is idempotent, and
-waits until all replicas have the records. A key selects its partition by murmur2,
-as in Kafka's Java client. librdkafka and sarama use other hashes by default.
+waits until all replicas have the records. A key selects its partition by
+murmur2, as in Kafka's Java client. By default, librdkafka and sarama use other
+hashes.
 
 Lines end with LF or CRLF. A CR alone stays in the record, and causes a warning.
 An empty line is a record with an empty value; with -K blank lines are skipped.
