@@ -613,7 +613,7 @@ func (s shareStore) OffsetForTime(tp TopicPartition, ms int64) (int64, error) {
 	return found.Offset, err
 }
 
-func (s shareStore) Append(ctx context.Context, tp TopicPartition, b batch.Batch, level Durability) error {
-	_, err := s.store.Append(ctx, tp, b, AppendOptions{Durability: level, built: owner.BuiltOfAnySize()})
+func (s shareStore) Append(ctx context.Context, tp TopicPartition, b batch.Batch, level Durability, built owner.Built) error {
+	_, err := s.store.Append(ctx, tp, b, AppendOptions{Durability: level, built: built})
 	return err
 }

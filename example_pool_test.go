@@ -22,12 +22,13 @@ func Example_workerPool() {
 	ctx := context.Background()
 	store, err := oncelog.Open("data", oncelog.Options{FS: oncelog.NewMemFS(), Logger: slog.New(slog.DiscardHandler)})
 	stopOn(err)
-	for _, topic := range []string{"orders", "bills", "failed-orders"} {
+	for _, topic := range []string{"orders", "bills"} {
 		stopOn(store.CreateTopic(ctx, topic, oncelog.TopicConfig{}))
 	}
 
 	prices = map[string]string{"apples": "2.50"}
 	addOrders(ctx, store)
+	stopOn(resend(ctx, store))
 	billAll(ctx, store)
 
 	// The letter stays in its topic, but the second call does not send it again.
@@ -46,7 +47,7 @@ func Example_workerPool() {
 // pool bills orders until ctx ends.
 func pool(ctx context.Context, store *oncelog.Store) error {
 	options := oncelog.PoolOptions{
-		Queue:   oncelog.QueueOptions{Group: "billing", Topic: "orders", DeadLetterTopic: "failed-orders"},
+		Queue:   oncelog.QueueOptions{Group: "billing", Topic: "orders"},
 		Workers: 16,
 	}
 	return store.RunPool(ctx, options, func(ctx context.Context, order *oncelog.Delivery, tx *oncelog.Txn) error {
@@ -61,17 +62,19 @@ func pool(ctx context.Context, store *oncelog.Store) error {
 
 // resend makes new orders of the dead letters that it has not sent before.
 func resend(ctx context.Context, store *oncelog.Store) error {
+	letters, err := store.NewReader(oncelog.ReaderOptions{Topic: "orders.failed", Group: "resend"})
+	if errors.Is(err, oncelog.ErrUnknownPartition) {
+		return nil // No order has failed yet.
+	} else if err != nil {
+		return err
+	}
+	defer letters.Close()
 	// A large order may fit into its topic only if it is compressed.
 	producer, err := store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "resend", Compression: batch.CodecZstd})
 	if err != nil {
 		return err
 	}
 	defer producer.Close(ctx)
-	letters, err := store.NewReader(oncelog.ReaderOptions{Topic: "failed-orders", Group: "resend"})
-	if err != nil {
-		return err
-	}
-	defer letters.Close()
 	return producer.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error {
 		err := letters.Scan(ctx, func(letter *oncelog.Record) error {
 			headers := slices.DeleteFunc(letter.Headers.Append(nil), func(h batch.RecordHeader) bool {
@@ -105,7 +108,7 @@ func billAll(ctx context.Context, store *oncelog.Store) {
 	}
 	stop()
 	workers.Wait()
-	fmt.Printf("bills: %d, dead letters: %d\n", countRecords(ctx, store, "bills"), countRecords(ctx, store, "failed-orders"))
+	fmt.Printf("bills: %d, dead letters: %d\n", countRecords(ctx, store, "bills"), countRecords(ctx, store, "orders.failed"))
 }
 
 func addOrders(ctx context.Context, store *oncelog.Store) {
@@ -123,7 +126,7 @@ func addOrders(ctx context.Context, store *oncelog.Store) {
 }
 
 func countRecords(ctx context.Context, store *oncelog.Store, topic string) (n int) {
-	reader, err := store.NewReader(oncelog.ReaderOptions{Topic: topic, Isolation: oncelog.ReadCommitted})
+	reader, err := store.NewReader(oncelog.ReaderOptions{Topic: topic})
 	stopOn(err)
 	defer reader.Close()
 	stopOn(reader.Scan(ctx, func(*oncelog.Record) error {

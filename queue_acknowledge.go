@@ -63,7 +63,7 @@ func (q *Queue) ReleaseAfter(ctx context.Context, delay time.Duration, deliverie
 }
 
 // Reject gives up records that cannot be processed. They are never delivered to the group again, and are copied
-// to the dead-letter topic in the background if there is one. Durability and errors are those of Accept.
+// to the dead-letter topic in the background. Durability and errors are those of Accept.
 func (q *Queue) Reject(ctx context.Context, deliveries ...*Delivery) error {
 	return q.acknowledge(ctx, share.Reject, 0, deliveries)
 }

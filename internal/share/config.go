@@ -33,11 +33,15 @@ type Config struct {
 	Reset           Reset
 	ResetAge        time.Duration
 	NoRenew         bool
-	DeadLetterTopic string // "": none
+	DeadLetterTopic string // "": none, or for a queue the default of each topic
 	DeadLetterCopy  bool   // a letter has the key and the value of its record
 
-	lettersOfQueue bool // a queue has named DeadLetterTopic, so the policy does not check it
+	lettersOfQueue   bool // the letters may be the only copies of a queue's jobs, so the policy cannot refuse them
+	lettersByDefault bool // no queue has named DeadLetterTopic; only a Partition sets this
 }
+
+// DefaultLetterTopic returns the name of the topic for the dead letters of a queue that names none.
+func DefaultLetterTopic(topic string) string { return topic + ".failed" }
 
 // Defaults of Config, the same as Kafka's, and its limits.
 const (
@@ -103,12 +107,14 @@ type attachment struct {
 // over returns the configuration that applies to the group if base applies without its queues.
 func (a *attachment) over(base Config) Config {
 	config := a.config.over(base)
-	config.lettersOfQueue = a.config.DeadLetterTopic != ""
+	config.DeadLetterTopic = a.config.DeadLetterTopic // letterJob.target asks the policy for its own
+	config.DeadLetterCopy, config.lettersOfQueue = true, true
 	return config
 }
 
 // Attach registers an open queue of a group until detach is called. The fields that are set in config
-// override the policy, and Alter and Delete refuse the group.
+// override the policy, every record that the group gives up gets a letter with its copy, and Alter and Delete refuse
+// the group.
 //
 // Errors: ErrInvalidGroup; ErrConfig, also if another open queue has set a field to another value.
 func (c *Coordinator) Attach(group string, config Config) (detach func(), err error) {

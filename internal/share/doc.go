@@ -63,7 +63,12 @@
 //
 // # Dead letters
 //
-// A broker's rules for dead-letter topics do not apply to one that a queue has named. The state names that
+// While a queue is open, every record that its group gives up gets a letter with a copy. The letter goes to the topic
+// that a queue has named, or else to the one in a broker's configuration if that can take it, or else to TOPIC.failed.
+// The first letter creates that topic. A queue could create it when it opens, but every queue would then cost a
+// partition, could not open on a full disk, and would take the name from a program that creates the topic a moment later.
+//
+// A broker's rules for dead-letter topics apply only to its own. The state names the queue's
 // topic while letters are waiting, so they go there even if the next queue names none. The handler's last error
 // is stored together with the acknowledgement, so a crash before the letter does not lose it. One record holds
 // 64 KiB of errors, and further ones are only in memory.
@@ -75,12 +80,12 @@
 //
 // If the dead-letter topic of Kafka's share consumers cannot be used, the records are archived without letters, as in
 // Kafka, and an event reports it. The letters of a Queue wait for a missing topic instead, although that stops the
-// queue at its DelayedLimit. Records that a Queue rejects in its group's own dead-letter topic get no letters, because
-// they would return for ever.
+// queue at its DelayedLimit. Records that a Queue rejects in its group's own dead-letter topic would return for ever, so
+// their letters go to the default of that topic.
 //
 // Kafka drops the value of a letter that is too large. A queue's letter may be the only copy of a job, and its headers
 // alone can take it beyond the limit that the job has met. So such a letter is compressed, and is exempt from the
-// topic's batch limit.
+// topic's limits for batches and segments.
 //
 // # Runs of offsets
 //

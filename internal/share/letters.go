@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/share/delivery"
@@ -150,9 +151,14 @@ func (j *letterJob) write(ctx context.Context, letters []delivery.Letter) error 
 	if _, err := j.record(ctx, nil, place); err != nil {
 		return err
 	}
+	built := owner.BuiltOfAnySize()
+	if j.config.lettersOfQueue { // A letter that is larger than a segment gets one of its own.
+		built = owner.Accepted()
+	}
 	// The letters must not be lost where the archiving survives.
-	if err := c.o.Store.Append(ctx, target.Partition(), b, j.p.shard.log.Config().Durability); err != nil {
-		if errors.Is(err, batch.ErrInvalidRecord) || errors.Is(err, batch.ErrTooLarge) || errors.Is(err, log.ErrBatchTooLarge) {
+	if err := c.o.Store.Append(ctx, target.Partition(), b, j.p.shard.log.Config().Durability, built); err != nil {
+		isRefused := errors.Is(err, batch.ErrInvalidRecord) || errors.Is(err, batch.ErrTooLarge) || errors.Is(err, log.ErrBatchTooLarge)
+		if isRefused && !j.config.lettersOfQueue {
 			return j.giveUp(ctx, letters, fmt.Errorf("%w: %w", ErrDeadLetterTopic, err))
 		}
 		return err
@@ -162,38 +168,65 @@ func (j *letterJob) write(ctx context.Context, letters []delivery.Letter) error 
 	return err
 }
 
-// target returns the partition for the letters.
+// target returns the partition for the letters. After an ErrDeadLetterTopic they are given up, as in Kafka. Those of a
+// queue may become the only copies of their jobs, so they never get that error, and wait instead.
 func (j *letterJob) target(ctx context.Context) (*log.Log, storage.TopicID, error) {
-	c, name := j.p.c, j.config.DeadLetterTopic
+	if !j.config.lettersOfQueue {
+		return j.targetOfPolicy(ctx, j.config.DeadLetterTopic)
+	}
+	l, id, err := j.targetOfQueue(ctx)
+	if err != nil {
+		err = fmt.Errorf("the dead letters wait for their topic: %w", err)
+	}
+	return l, id, err
+}
+
+// targetOfPolicy returns the partition of a topic that a broker's configuration names.
+func (j *letterJob) targetOfPolicy(ctx context.Context, name string) (*log.Log, storage.TopicID, error) {
 	if name == "" || (topic.Partition{Topic: name}).Internal() {
 		return nil, storage.TopicID{}, fmt.Errorf("%w: the group's configuration names none, or an internal topic", ErrDeadLetterTopic)
 	}
-	if j.config.lettersOfQueue && name == j.data.Partition().Topic {
-		return nil, storage.TopicID{}, fmt.Errorf("%w: the records are in %q already, and would return for ever; read it with another group", ErrDeadLetterTopic, name)
-	}
-	if policy := c.policy.Load(); policy != nil && policy.DeadLetters != nil && !j.config.lettersOfQueue {
+	if policy := j.p.c.policy.Load(); policy != nil && policy.DeadLetters != nil {
 		if err := policy.DeadLetters(ctx, j.p.key.Group, name); err != nil {
 			return nil, storage.TopicID{}, err
 		}
 	}
-	t, found := c.o.Catalog.Topic(name)
-	if !found {
-		return nil, t.ID, j.missing(fmt.Errorf("there is no topic %q; create it", name))
-	}
-	l, err := c.dataLog(Key{Topic: t.ID, Index: j.p.key.Index % int32(max(t.Total, 1))})
+	l, id, err := j.partitionOf(name)
 	if errors.Is(err, topic.ErrUnknownPartition) {
-		err = j.missing(err)
+		err = fmt.Errorf("%w: %w", ErrDeadLetterTopic, err)
 	}
-	return l, t.ID, err
+	return l, id, err
 }
 
-// missing returns the error for a dead-letter partition that does not exist. Kafka then gives up the letters. Those
-// of a queue may become the only copies of their jobs, so they wait.
-func (j *letterJob) missing(cause error) error {
-	if j.config.lettersOfQueue {
-		return fmt.Errorf("the dead letters wait for their topic: %w", cause)
+// targetOfQueue returns the partition of the topic that a queue has named. If it has named none, that is the topic of
+// the broker's configuration if this keeps all letters, and otherwise the default.
+func (j *letterJob) targetOfQueue(ctx context.Context) (*log.Log, storage.TopicID, error) {
+	c, name := j.p.c, j.config.DeadLetterTopic
+	if !j.config.lettersByDefault {
+		return j.partitionOf(name)
 	}
-	return fmt.Errorf("%w: %w", ErrDeadLetterTopic, cause)
+	if policy := c.policy.Load(); policy != nil && policy.Config != nil {
+		configured := policy.Config(j.p.key.Group).DeadLetterTopic
+		l, id, err := j.targetOfPolicy(ctx, configured)
+		isUnfit := errors.Is(err, ErrDeadLetterTopic) || configured == j.p.topic || (err == nil && l.Config().Compact)
+		if !isUnfit {
+			return l, id, err
+		}
+	}
+	if err := c.o.Store.CreateLetterTopic(ctx, j.p.topic); err != nil {
+		return nil, storage.TopicID{}, err
+	}
+	return j.partitionOf(name)
+}
+
+// partitionOf returns the partition of a topic that gets the letters of the share partition.
+func (j *letterJob) partitionOf(name string) (*log.Log, storage.TopicID, error) {
+	t, found := j.p.c.o.Catalog.Topic(name)
+	if !found {
+		return nil, t.ID, fmt.Errorf("%w: there is no topic %q; create it", topic.ErrUnknownPartition, name)
+	}
+	l, err := j.p.c.dataLog(Key{Topic: t.ID, Index: j.p.key.Index % int32(max(t.Total, 1))})
+	return l, t.ID, err
 }
 
 // build returns a batch for target with the first letters. A letter whose record is gone or does not fit has only
@@ -258,8 +291,8 @@ func (j *letterJob) keyOf(l delivery.Letter, key []byte, compacted bool) []byte 
 	return key
 }
 
-// buildLarge returns a compressed batch with one letter, or nil if no topic with this configuration can store it. The
-// batch may exceed the topic's limit for clients: the job's own topic has accepted the job, perhaps with a higher
+// buildLarge returns a compressed batch with one letter, or nil if it is too large even so. The batch may
+// exceed the topic's limit for clients: the job's own topic has accepted the job, perhaps with a higher
 // limit or a better compression, and without the letter's headers.
 func buildLarge(now int64, key, value []byte, headers []batch.RecordHeader, config log.Config) batch.Batch {
 	var w batch.Builder
@@ -269,7 +302,7 @@ func buildLarge(now int64, key, value []byte, headers []batch.RecordHeader, conf
 	w.Add(now, key, value, headers...)
 	readable := w.Len() <= batch.DefaultDecompressedMax
 	b, err := w.Finish()
-	bytesMax := max(config.BatchMost(), int(min(config.SegmentBytes, largeLetterBytesMax)))
+	bytesMax := max(config.BatchMost(), largeLetterBytesMax)
 	if err != nil || !readable || len(b) > bytesMax {
 		return nil
 	}

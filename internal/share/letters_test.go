@@ -174,6 +174,52 @@ func TestLetters_OwnTopic(t *testing.T) {
 	r.rejectFirst()
 	r.store.Work(r.ctx)
 	r.wantProgress(1, 0)
+	r.wantLetterIn("jobs.failed")
+}
+
+// wantLetterIn checks that a topic has one record, which is the copy of the first job.
+func (r *rig) wantLetterIn(topic string) {
+	r.Helper()
+	var values []string
+	r.must(r.store.ReadTopic(r.ctx, topic, func(letter *oncelog.Record) error {
+		values = append(values, string(letter.Value))
+		return nil
+	}))
+	if len(values) != 1 || values[0] != "0" {
+		r.Errorf("%s has the values %q, want that of the first job", topic, values)
+	}
+}
+
+// TestLetters_QueueWithBrokersTopic: a queue that names no topic uses that of the broker only if that loses no job.
+func TestLetters_QueueWithBrokersTopic(t *testing.T) {
+	for _, c := range []struct {
+		configured string
+		refusal    error
+		want       string
+	}{
+		{"dlq", nil, "dlq"},
+		{"dlq", share.ErrDeadLetterTopic, "jobs.failed"},
+		{"", nil, "jobs.failed"},
+		{"missing", nil, "jobs.failed"},
+		{"compacted", nil, "jobs.failed"},
+		{"jobs", nil, "jobs.failed"},
+	} {
+		r := manual(t, share.Config{DeadLetterTopic: c.configured})
+		r.must(r.store.CreateTopic(r.ctx, "dlq", oncelog.TopicConfig{}))
+		r.must(r.store.CreateTopic(r.ctx, "compacted", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
+		_, err := r.shares.Attach("g", share.Config{})
+		r.must(err)
+		r.produce(1)
+		r.rejectFirst()
+		r.powerLoss() // The stored state must not let the broker's topic pass without its check.
+		r.shares.SetPolicy(share.Policy{
+			Config:      func(string) share.Config { return r.config },
+			DeadLetters: func(context.Context, string, string) error { return c.refusal },
+		})
+		r.want(bob, 9, "[]")
+		r.store.Work(r.ctx)
+		r.wantLetterIn(c.want)
+	}
 }
 
 // TestLetters_Compacted: a compacted topic refuses a letter without a key, which must not cost the others.

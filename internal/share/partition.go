@@ -46,6 +46,8 @@ type Partition struct {
 	key   Key
 	shard *shard
 
+	topic, failedTopic string // the name of the key's topic, and its DefaultLetterTopic
+
 	careful int64 // set before it is published: a record below this offset may have caused a crash
 
 	data       atomic.Pointer[log.Log] // nil until it is needed
@@ -92,10 +94,30 @@ type Partition struct {
 func (c *Coordinator) newPartition(k Key, s *shard, st state) *Partition {
 	p := &Partition{c: c, key: k, shard: s, state: st, config: defaults, cut: -1,
 		fetchTurn: wait.NewTurn(), writeTurn: wait.NewTurn(), letterTurn: wait.NewTurn()}
+	p.topic = c.o.Catalog.TopicName(k.Topic)
+	p.failedTopic = DefaultLetterTopic(p.topic)
 	if st.letterTopic != "" {
 		p.config.DeadLetterTopic, p.config.DeadLetterCopy, p.config.lettersOfQueue = st.letterTopic, true, true
+		if st.letterTopic == p.failedTopic || st.letterTopic == p.topic {
+			p.config.DeadLetterTopic, p.config.lettersByDefault = p.failedTopic, true
+		}
 	}
 	return p
+}
+
+// configureLocked applies the configuration of the group, and chooses the topic for a queue's letters. Letters in the
+// partition's own topic would return for ever, so they go to the default.
+func (p *Partition) configureLocked(config *Config) {
+	old := &p.config
+	isNamed := config.lettersOfQueue && config.DeadLetterTopic != "" && config.DeadLetterTopic != p.topic
+	switch {
+	case !isNamed && old.lettersOfQueue && p.window.HasLetters(): // they outlast their queue
+		config.DeadLetterTopic, config.lettersByDefault = old.DeadLetterTopic, old.lettersByDefault
+		config.DeadLetterCopy, config.lettersOfQueue = true, true
+	case !isNamed && config.lettersOfQueue:
+		config.DeadLetterTopic, config.lettersByDefault = p.failedTopic, true
+	}
+	p.config, p.configured = *config, true
 }
 
 func comparePartitions(a, b *Partition) int {
@@ -120,10 +142,7 @@ func (p *Partition) lock() error {
 		return ErrStale
 	}
 	if known {
-		if old := &p.config; old.lettersOfQueue && !config.lettersOfQueue && p.window.HasLetters() { // they outlast their queue
-			config.DeadLetterTopic, config.DeadLetterCopy, config.lettersOfQueue = old.DeadLetterTopic, old.DeadLetterCopy, true
-		}
-		p.config, p.configured = config, true
+		p.configureLocked(&config)
 	}
 	p.rules = delivery.Rules{
 		Now: now, LockDuration: max(int64(p.config.LockDuration/time.Millisecond), 1), NoRenew: p.config.NoRenew,

@@ -168,8 +168,8 @@ func (h *history) setUp() {
 	}
 	h.topics = map[string]oncelog.TopicConfig{input: in, output: out, deadLetters: {}}
 	h.queueOptions = oncelog.QueueOptions{Group: "g", Topic: input, LockTimeout: lockTimeout * time.Millisecond, DeliveryLimit: 1000}
-	if h.chance(0.6) {
-		h.queueOptions.Isolation = oncelog.ReadCommitted
+	if !h.chance(0.6) {
+		h.queueOptions.Isolation = oncelog.ReadUncommitted
 	}
 	if h.chance(0.3) {
 		h.queueOptions.DeliveryLimit, h.poisons = 1+h.rng.IntN(4), h.rng.IntN(3)

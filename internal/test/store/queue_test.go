@@ -68,7 +68,7 @@ func TestNewQueue_Refused(t *testing.T) {
 	}{
 		{oncelog.QueueOptions{Topic: "t"}, oncelog.ErrInvalidOptions},
 		{oncelog.QueueOptions{Group: "h"}, oncelog.ErrInvalidOptions},
-		{oncelog.QueueOptions{Group: "h", Topic: "t", Isolation: 2}, oncelog.ErrInvalidOptions},
+		{oncelog.QueueOptions{Group: "h", Topic: "t", Isolation: 3}, oncelog.ErrInvalidOptions},
 		{oncelog.QueueOptions{Group: "h", Topic: "t", LockTimeout: 30}, oncelog.ErrInvalidOptions},
 		{oncelog.QueueOptions{Group: "h", Topic: "t", DeliveryLimit: 1 << 15}, oncelog.ErrInvalidOptions},
 		{oncelog.QueueOptions{Group: "h", Topic: "t", DeadLetterTopic: "t"}, oncelog.ErrInvalidOptions},
@@ -274,7 +274,7 @@ func TestQueue_Tiered(t *testing.T) {
 		k.transact(rand.New(rand.NewPCG(1, 1)), 60)
 		k.offload()
 		k.reopen()
-		q := newQueue(t, k.Store, oncelog.QueueOptions{Isolation: oncelog.ReadCommitted})
+		q := newQueue(t, k.Store, oncelog.QueueOptions{})
 		resume := make(chan struct{})
 		k.bucket.SetFaults(func(membucket.Request) membucket.Fault { return membucket.Fault{Hold: resume} })
 		time.AfterFunc(time.Second, func() { mustAppend(t, k.Store, partition(1), "local") })

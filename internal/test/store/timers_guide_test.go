@@ -91,14 +91,14 @@ func TestTimersGuide_Retries(t *testing.T) {
 	withTimerBed(t, oncelog.Options{}, func(t *testing.T, b *timerBed) {
 		ctx, stop := context.WithTimeout(t.Context(), 26*time.Hour)
 		defer stop()
-		for _, name := range []string{"webhooks", "retries", "given-up"} {
+		for _, name := range []string{"webhooks", "retries"} {
 			check(b.CreateTopic(ctx, name, oncelog.TopicConfig{}))
 		}
 		must(b.writer.SendAndWait(ctx, "webhooks", message("", "down"), message("", "back soon")))
 		var timers sync.WaitGroup
 		timers.Go(func() { check(b.RunTimers(ctx, oncelog.TimerOptions{Topic: "retries", To: "webhooks"})) })
 		began, attempts := time.Now(), map[string]int{}
-		options := oncelog.PoolOptions{Queue: oncelog.QueueOptions{Group: "posting", Topic: "webhooks", DeadLetterTopic: "given-up"}, Workers: 1}
+		options := oncelog.PoolOptions{Queue: oncelog.QueueOptions{Group: "posting", Topic: "webhooks"}, Workers: 1}
 		check(retryForADay(ctx, b.Store, options, func(_ context.Context, body []byte) error {
 			attempts[string(body)]++
 			if string(body) == "down" || time.Since(began) < time.Minute {
@@ -108,7 +108,7 @@ func TestTimersGuide_Retries(t *testing.T) {
 		}))
 		timers.Wait()
 		// The attempts are at 0, 10, 20, 40 and so on up to 5,120 seconds, and then each hour until one is after a day.
-		if letters := b.records("given-up"); attempts["back soon"] != 5 || attempts["down"] != 11+23 || len(letters) != 1 {
+		if letters := b.records("webhooks.failed"); attempts["back soon"] != 5 || attempts["down"] != 11+23 || len(letters) != 1 {
 			t.Errorf("the attempts are %v, with %d dead letters", attempts, len(letters))
 		}
 	})
