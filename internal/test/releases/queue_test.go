@@ -19,8 +19,9 @@ func TestReleases_Queue(t *testing.T) {
 		defer store.Close(ctx)
 		producer := must(store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "worker"})) // aborts the ongoing transaction
 		defer producer.Close(ctx)
-		must(must(producer.Begin(ctx)).Send(ctx, "jobs", oncelog.Message{Value: []byte("last")}))
-		check(producer.Flush(ctx))
+		tx := must(producer.Begin(ctx))
+		must(tx.Send(ctx, "jobs", oncelog.Message{Value: []byte("last")}))
+		check(tx.Commit(ctx))
 
 		queue := must(store.NewQueue(ctx, oncelog.QueueOptions{Group: "workers", Topic: "jobs", DeadLetterTopic: "dlq.jobs"}))
 		defer queue.Close(ctx)
@@ -38,7 +39,11 @@ func TestReleases_Queue(t *testing.T) {
 		letters := must(store.NewReader(oncelog.ReaderOptions{Topic: "dlq.jobs"}))
 		defer letters.Close()
 		must(letters.Poll(ctx, 1))
-		for topic, want := range map[string]string{"results": "5", "dlq.jobs": "3"} {
+		// A queue that names no topic keeps its letter too.
+		plain := must(store.NewQueue(ctx, oncelog.QueueOptions{Group: "others", Topic: "jobs"}))
+		check(plain.Reject(ctx, must(plain.Receive(ctx))))
+		check(plain.Close(ctx))
+		for topic, want := range map[string]string{"results": "5", "dlq.jobs": "3", "jobs.failed": "0"} {
 			if _, values := readCommitted(ctx, store, topic); !slices.Equal(values, []string{want}) {
 				t.Errorf("%s has %q, want only %q", topic, values, want)
 			}

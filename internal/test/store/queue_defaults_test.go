@@ -58,6 +58,30 @@ func TestQueue_DefaultIsolation(t *testing.T) {
 	})
 }
 
+// TestQueue_DefaultIsolationAfterUncommitted: a group has delivered uncommitted records before, and has not finished them.
+func TestQueue_DefaultIsolationAfterUncommitted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, ctx := newRestartable(t, 1, oncelog.Options{}), t.Context()
+		begin := func(id string) *oncelog.Txn {
+			tx := must(newProducer(t, s.Store, oncelog.ProducerOptions{TransactionalID: id}).Begin(ctx))
+			must(must(tx.Send(ctx, "t", oncelog.Message{Value: []byte(id)})).Wait(ctx))
+			return tx
+		}
+		check(begin("aborted").Abort(ctx))
+		ongoing := begin("ongoing")
+		q := newQueue(t, s.Store, oncelog.QueueOptions{Isolation: oncelog.ReadUncommitted})
+		check(q.Release(ctx, wantDeliveries(t, q, "aborted#1", "ongoing#1")...))
+		check(q.Close(ctx))
+		q = newQueue(t, s.Store, oncelog.QueueOptions{})
+		wantDeliveries(t, q)
+		check(ongoing.Commit(ctx))
+		check(q.Accept(ctx, wantDeliveries(t, q, "ongoing#2")...))
+		if backlog := must(s.QueueBacklog(ctx, "g", "t")); backlog != 0 {
+			t.Errorf("the backlog is %d", backlog)
+		}
+	})
+}
+
 // TestRunPool_DefaultLetters: several pools of two groups start at once, and each group's failed jobs are kept once.
 func TestRunPool_DefaultLetters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
