@@ -54,6 +54,7 @@ check_image() {
 	check "a host directory gets advice" exits 2 'chown -R 65532:65532' docker run --rm -v "$work/host:/data" oncelog
 	chown -R 65532:65532 host
 	check "that advice works" serves host -v "$work/host:/data" oncelog serve --advertise localhost
+	check "the broker closes that directory to other users" exits 0 '^750$' stat -c %a host
 	install -m 600 /dev/null key.pem
 	check "a key that only root can read gets advice" exits 2 'chown -R 65532:65532' \
 		docker run --rm -v "$work/key.pem:/key.pem" oncelog --node 1 --cluster 1=localhost:9191 --cluster-key /key.pem
@@ -71,11 +72,32 @@ damage() {
 	position=$(grep -boa "$1" "$segment" | cut -d: -f1) && printf X | dd of="$segment" bs=1 seek="$position" conv=notrunc status=none
 }
 
+# guide_serves NAME TEXT: runs the guide's block with the text, without its build, and waits until the broker is ready.
+guide_serves() {
+	sed "/^docker build/d; s/^docker run -p/docker run --detach --name $1 -p/; s/log1.example/192.0.2.5/" "$guide" >guide.md
+	quietly follow guide.md "$2" && eventually has_logged "$1" '^oncelog serves'
+}
+
+# check_password opens the volume "oncelog" to the network.
+check_password() {
+	local consume=(./oncelog consume --topic orders --format '%v ' --timeout 10s --server 192.0.2.5:9093)
+	mkdir config
+	check "the guide creates a key and a password" secure_files "$clone/docs/how-to/secure.md" "$work/config"
+	check "the guide opens the port" guide_serves opened SASL_SSL
+	check "a client with the password reads at the machine's address" exits 0 '^apples plums $' "${consume[@]}" --client-config config/admin.properties
+	sed '/^sasl/d; s/SASL_SSL/SSL/' config/admin.properties >anonymous.properties
+	check "a client without it reads nothing" exits 2 '' "${consume[@]}" --client-config anonymous.properties
+	check "the admin address stays on this machine" only_local 9644
+	quietly docker rm --force opened
+}
+
 # The container has the name that stands for it in the guide.
 check_guide() {
-	local ports=(-p 9092:9092 -p 127.0.0.1:9644:9644) value
-	check "the broker serves a named volume" serves CONTAINER "${ports[@]}" -v oncelog:/data oncelog --advertise localhost --topic orders
+	local ports=(-p 127.0.0.1:9092:9092 -p 127.0.0.1:9644:9644) value
+	check "the broker serves a named volume" guide_serves CONTAINER '--advertise localhost'
 	check "it is healthy" eventually is_healthy
+	check "it listens on this machine only" only_local 9092 9644
+	check "it creates a topic" quietly ./oncelog topic create orders --server localhost:9092
 	for value in apples pears plums; do check "it takes $value" produce localhost:9092 $value; done
 	check "the volume is backed up while it runs" exits 0 sound follow "$guide" 'backup /data'
 	check "the backup is as private as the volume" exits 0 '^700$' stat -c %a backups/today
@@ -100,6 +122,7 @@ up() { quietly compose up --wait --wait-timeout 300 "$@"; }
 check_compose() {
 	local file=compose.yaml
 	check "Compose builds and starts a broker" up --build
+	check "it listens on this machine only" only_local 9092 9644
 	check "it takes a record" produce localhost:9092 apples
 	check "other containers reach it" exits 0 orders docker run --rm --network oncelog_default oncelog topic list --server oncelog:19092
 	quietly compose down
@@ -117,6 +140,7 @@ in_sync() { quietly ./oncelog cluster status --wait --timeout 2m --server "$node
 check_cluster() {
 	local file=compose-cluster.yaml nodes=localhost:9091,localhost:9092,localhost:9093 network=oncelog-cluster_default node
 	check "Compose builds and starts three nodes" up --build
+	check "they listen on this machine only" only_local 909{1,2,3} 964{1,2,3}
 	check "they take a record" produce $nodes apples
 	node=$(eventually leader)
 	check "the leader is killed" quietly compose kill "$node"
@@ -132,8 +156,10 @@ check_cluster() {
 	quietly compose down --volumes
 }
 
+check "the engine's own network gets another address" ip address replace 192.0.2.5/32 dev lo
 check_image
 check_guide
+check_password
 check_compose
 check_cluster
 echo "ALL PASSED"

@@ -58,6 +58,8 @@ systemctl --version
 while sleep 0.5; do { : <>/dev/tcp/127.0.0.1/9092; } 2>/dev/null; done &
 
 check "the broker starts at boot" reaches running
+check "the machine gets another address" ip address add 192.0.2.5/32 dev lo
+check "the broker listens on this machine only" only_local 9092 9644
 check "a restart keeps the socket" keeps_socket systemctl restart oncelog
 check "a crash keeps the socket" keeps_socket systemctl kill --signal KILL oncelog
 check "a SIGTERM from elsewhere keeps the socket" keeps_socket systemctl kill --signal TERM oncelog
@@ -99,5 +101,19 @@ check "a stop lasts once the socket is disabled" stops oncelog
 
 check "the earlier command for the installation works" systemctl enable --now oncelog.socket oncelog.service
 check "a stop lasts after that command" stops oncelog
+
+mkdir /etc/systemd/system/oncelog.socket.d
+printf '%s\n' '[Socket]' ListenStream= ListenStream=9092 >/etc/systemd/system/oncelog.socket.d/open.conf
+override Restart=no
+check "an open socket without the broker's properties is refused" exits 1 '' systemctl start oncelog
+check "the error says what to set" grep -q 'give the property listeners and ListenStream' /broker.log
+systemctl stop oncelog.socket oncelog.service
+
+# The units of release 0.11.0 have these addresses.
+rm /etc/systemd/system/oncelog.socket.d/open.conf
+sed -i 's/^ListenStream=.*/ListenStream=9092/; s/--default-listen localhost:/--default-listen :/' /etc/systemd/system/oncelog.{service,socket}
+override
+check "the units of an earlier release start" starts
+check "they stay open to the network" exits 0 '' oncelog topic list --server 192.0.2.5:9092
 
 echo "ALL PASSED"

@@ -8,7 +8,7 @@ source /checks.sh
 units=/etc/systemd/system
 data=/var/lib/private/oncelog
 address=192.0.2.5
-admin=(--server "$address:9092" --client-config /etc/oncelog/admin.properties)
+admin=(--server "$address:9093" --client-config /etc/oncelog/admin.properties)
 records=0 # that the broker has acknowledged
 
 diagnose() {
@@ -37,7 +37,7 @@ keeps_records() {
 
 needs_password() {
 	grep -v '^sasl' /etc/oncelog/admin.properties | sed s/SASL_SSL/SSL/ >/tmp/anonymous.properties
-	! oncelog consume --topic orders --server "$address:9092" --client-config /tmp/anonymous.properties --timeout 10s &>/dev/null
+	! oncelog consume --topic orders --server "$address:9093" --client-config /tmp/anonymous.properties --timeout 10s &>/dev/null
 }
 
 # boots NAME: checks a boot that has begun without the disk and the address.
@@ -46,6 +46,7 @@ boots() {
 	check "$1 starts on its disk, without a time server" disk_comes
 	check "$1 serves at its address, with its key and all records" address_comes
 	check "$1 needs a password" needs_password
+	check "$1 has closed the port without a password" exits 1 '' connects 127.0.0.1 9092
 }
 
 # begin_boot stops what a boot starts, takes the disk and the address away, and starts the units as a boot does.
@@ -80,9 +81,12 @@ check "the broker serves the restored store" keeps_records
 # The units become those of release 0.8.0, in which the operator has edited the command line and the address.
 systemctl stop oncelog
 rm $units/oncelog.{service,socket}.d/guide.conf
-sed -i -e '/^RequiresMountsFor=/d; /^After=time-set/d; /^StateDirectoryMode=/d' -e 's|^ExecStart=.*|& --config /run/credentials/oncelog.service/server.properties|' \
-	-e '/^Type=/a LoadCredential=server.properties:/etc/oncelog/server.properties' $units/oncelog.service
-sed -i "/^StopWhenUnneeded=/d; /^FreeBind=/d; s/^ListenStream=/&$address:/" $units/oncelog.socket
+printf '%s\n' "listeners=SASL_SSL://$address:9093" ssl.keystore.location=/run/credentials/oncelog.service/broker.pem >>/etc/oncelog/server.properties
+sed -i -e '/^RequiresMountsFor=/d; /^After=time-set/d; /^StateDirectoryMode=/d; s/--default-listen localhost:/--default-listen :/' \
+	-e 's|^ExecStart=.*|& --config /run/credentials/oncelog.service/server.properties|' \
+	-e '/^Type=/a LoadCredential=server.properties:/etc/oncelog/server.properties' \
+	-e '/^Type=/a LoadCredential=broker.pem:/etc/oncelog/broker.pem' $units/oncelog.service
+sed -i "/^StopWhenUnneeded=/d; /^FreeBind=/d; s/^ListenStream=.*/ListenStream=$address:9093/" $units/oncelog.socket
 printf '[Install]\nWantedBy=sockets.target\n' >>$units/oncelog.socket
 systemctl enable oncelog.socket
 start

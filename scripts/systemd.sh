@@ -23,7 +23,7 @@ cp cmd/oncelog/deploy/oncelog.{service,socket} "$units"
 cp scripts/{checks,systemd-checks,systemd-server-checks}.sh "$root"
 cp CHANGELOG.md "$root/changelog"
 sed 's/^ *//' docs/how-to/backup.md >"$root/backup.md" # Its commands stand in a list.
-echo '127.0.0.1 localhost' >"$root/etc/hosts"
+printf '%s\n' '127.0.0.1 localhost' '192.0.2.5 log1.example' >"$root/etc/hosts"
 echo 'ID=test' >"$root/etc/os-release"
 printf '[Manager]\nShowStatus=no\n' >"$root/etc/systemd/system.conf"
 printf '[Service]\nStandardOutput=append:/broker.log\n' >"$units/oncelog.service.d/log.conf" # There is no journal.
@@ -53,15 +53,8 @@ secrets=$root/etc/oncelog
 mkdir -p "$secrets" "$root/disk" "$units/oncelog.socket.d"
 block docs/how-to/deploy.md ExecStart= >"$units/oncelog.service.d/guide.conf"
 block docs/how-to/deploy.md ListenStream= >"$units/oncelog.socket.d/guide.conf"
-printf '[Service]\nLoadCredential=broker.pem:/etc/oncelog/broker.pem\n' >"$units/oncelog.service.d/key.conf"
-openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 30 -subj /CN=server -addext subjectAltName=IP:192.0.2.5 \
-	-keyout "$secrets/broker.pem" -out "$secrets/cert.pem" 2>/dev/null
-cat "$secrets/cert.pem" >>"$secrets/broker.pem"
-printf '%s\n' listeners=SASL_SSL://192.0.2.5:9092 oncelog.user.admin=secret oncelog.topics=orders ssl.keystore.type=PEM \
-	ssl.keystore.location=/run/credentials/oncelog.service/broker.pem >"$secrets/server.properties"
-printf '%s\n' security.protocol=SASL_SSL sasl.mechanism=PLAIN sasl.username=admin sasl.password=secret ssl.truststore.type=PEM \
-	ssl.truststore.location=/etc/oncelog/cert.pem >"$secrets/admin.properties"
-chmod 600 "$secrets"/*
+secure_files docs/how-to/secure.md "$secrets" /etc/oncelog
+echo oncelog.topics=orders >>"$secrets/server.properties"
 
 # Its disk comes when the checks say so, and no other unit waits for it, as with nofail. Its time server never answers.
 early() { printf '%s\n' '[Unit]' DefaultDependencies=no "${@:2}" >"$units/$1"; }

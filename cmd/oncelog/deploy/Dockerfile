@@ -1,5 +1,5 @@
 # docker build --pull -t oncelog -f cmd/oncelog/deploy/Dockerfile .
-# docker run -p 9092:9092 -v oncelog:/data oncelog --advertise localhost
+# docker run -p 127.0.0.1:9092:9092 -v oncelog:/data oncelog --advertise localhost
 #
 # Environment variables set Kafka's properties: -e KAFKA_NUM_PARTITIONS=3
 # So does a file at /mnt/shared/config/server.properties, as with Kafka's image. Both override the

@@ -34,13 +34,36 @@ func TestDeploy_Commands(t *testing.T) {
 				continue
 			}
 		}
+		want := "localhost:9092"
+		if strings.HasSuffix(file, "Dockerfile") { // The flag -p decides who reaches a container.
+			want = ":9092"
+		}
 		s, err := configured(t, "", nil, args[2:]...)
-		if err != nil || s.admin == "" || len(s.options.Listeners) != 1 || s.options.Listeners[0].Address != ":9092" {
+		if err != nil || s.admin == "" || len(s.options.Listeners) != 1 || s.options.Listeners[0].Address != want {
 			t.Errorf("%s: %+v, %v", file, s, err)
 		}
 		s, err = configured(t, "", []string{"KAFKA_LISTENERS=SASL_PLAINTEXT://:1,PLAINTEXT://localhost:2"}, args[2:]...)
 		if err != nil || summary(s) != ":1 SASL; localhost:2" {
 			t.Errorf("%s with listeners in the environment: %+v, %v", file, s, err)
+		}
+	}
+}
+
+// TestDeploy_OnlyThisMachine: the supplied files and the guide open no port without a password to the network.
+func TestDeploy_OnlyThisMachine(t *testing.T) {
+	published := regexp.MustCompile(`(?m)(?:^ListenStream=| -p |^ +- )([\d.:]+)\s`)
+	for _, file := range []string{"oncelog.socket", "Dockerfile", "compose.yaml", "compose-cluster.yaml", "../../../docs/how-to/deploy.md"} {
+		content, err := os.ReadFile("../../deploy/" + file)
+		mustSucceed(t, err)
+		withoutPassword, _, _ := strings.Cut(string(content), "\n## Set a password")
+		ports := published.FindAllStringSubmatch(withoutPassword, -1)
+		if len(ports) == 0 {
+			t.Errorf("%s has no port", file)
+		}
+		for _, port := range ports {
+			if !strings.HasPrefix(port[1], "127.0.0.1:") {
+				t.Errorf("%s opens %s", file, port[1])
+			}
 		}
 	}
 }

@@ -105,6 +105,7 @@ type serving struct {
 	options       broker.Options
 	tier          bucketurl.Location
 	listenSource  settings.Source // of the listeners
+	anySocket     bool            // no flag or property names an address, so a socket of systemd may have any
 	controllers   []string        // names of listeners that are left out
 	ignored       []string        // properties without an effect
 	warnings      []string

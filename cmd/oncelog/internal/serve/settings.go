@@ -73,6 +73,7 @@ func configure(line *commandLine, flags *pflag.FlagSet, environment []string) (*
 			row.apply(v)
 		}
 	}
+	s.anySocket = s.listenSource == settings.FromDefault && !flags.Changed("default-listen")
 	if s.memory {
 		s.checkMemory(p)
 	} else {

@@ -48,8 +48,11 @@ func (s *serving) assign(sockets []net.Listener) error {
 				l := &s.options.Listeners[i]
 				host, port, _ := splitAddress(l.Address)
 				fits := port == int(at.Port()) || !samePort && (port == 0 || !chosen)
-				if l.Open == nil && fits && (s.listenSource == settings.FromDefault || within(at.Addr(), host)) {
+				if l.Open == nil && fits && (s.anySocket || within(at.Addr(), host)) {
 					l.Open = socket
+					if at.Addr().IsLoopback() && isEveryAddress(host) && s.listenSource != settings.FromDefault {
+						s.warn("other machines cannot reach the listener %s, because its socket has the address %s: set ListenStream (systemctl edit oncelog.socket)", l.Address, at)
+					}
 					return true
 				}
 			}
@@ -57,14 +60,18 @@ func (s *serving) assign(sockets []net.Listener) error {
 		})
 	}
 	if len(sockets) > 0 {
-		return fmt.Errorf("systemd passes on a socket for %s, and no listener has this address: set ListenStream to the addresses of the listeners (systemctl edit oncelog.socket)", sockets[0].Addr())
+		return fmt.Errorf("systemd passes on a socket for %s, and no listener has this address: start with your file of properties, "+
+			"or give the property listeners and ListenStream (systemctl edit oncelog.socket) the same addresses", sockets[0].Addr())
 	}
 	return nil
 }
 
+// isEveryAddress reports whether a listener on a host accepts connections to all addresses of the machine.
+func isEveryAddress(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }
+
 // within reports whether a listener on a host would accept the connections to an address.
 func within(ip netip.Addr, host string) bool {
-	if host == "" || net.ParseIP(host).IsUnspecified() {
+	if isEveryAddress(host) {
 		return true
 	}
 	list, err := addressesOf(host)

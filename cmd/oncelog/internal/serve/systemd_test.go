@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"strconv"
 	"syscall"
 	"testing"
@@ -72,6 +73,32 @@ func TestAssign(t *testing.T) {
 		err = s.assign([]net.Listener{socketAt{at: c.socket}})
 		if got := slices.IndexFunc(s.options.Listeners, func(l broker.Listener) bool { return l.Open != nil }); got != c.want || (err != nil) != (got < 0) {
 			t.Errorf("%+v: listener %d, %v", c, got, err)
+		}
+	}
+}
+
+// TestAssign_DefaultListen: a socket that was opened to the network does not serve the unit's listener without a
+// password. The units of earlier releases keep their open socket.
+func TestAssign_DefaultListen(t *testing.T) {
+	for _, c := range []struct {
+		flags, socket   string
+		refused, warned bool
+	}{
+		{flags: "--default-listen localhost:9092", socket: "127.0.0.1:9092"},
+		{flags: "--default-listen localhost:9092", socket: "[::]:9092", refused: true},
+		{flags: "--default-listen localhost:9092", socket: "192.0.2.5:9093", refused: true},
+		{flags: "--default-listen localhost:9092 --listen :9092", socket: "[::]:9092"},
+		{flags: "--default-listen localhost:9092 --listen :9092", socket: "127.0.0.1:9092", warned: true},
+		{flags: "--default-listen :9092", socket: "[::]:9092"},
+		{flags: "--default-listen :9092", socket: "192.0.2.5:19092"},
+		{flags: "--default-listen :9092", socket: "127.0.0.1:9092"},
+	} {
+		s, err := configured(t, "log.dir=/a", nil, strings.Fields(c.flags)...)
+		mustSucceed(t, err)
+		err = s.assign([]net.Listener{socketAt{at: c.socket}})
+		warned := strings.Contains(strings.Join(s.warnings, "\n"), "ListenStream")
+		if (err != nil) != c.refused || warned != c.warned {
+			t.Errorf("%+v: %v, warnings %q", c, err, s.warnings)
 		}
 	}
 }
