@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"path/filepath"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/logdir"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
@@ -15,7 +16,7 @@ import (
 
 // Open opens the log in a directory, and returns it ready for appends and reads. It creates the directory if its
 // parent exists. The zero Options give a log whose appends are on the disk when they return, and that deletes
-// nothing by itself. The caller must call Close.
+// nothing by itself. A new log is closed to users other than the directory's owner and group. The caller must call Close.
 //
 // Open locks the directory, and recovers the log if it was not closed. The log stores its log start and its
 // recovery point in the directory, so deleted records stay deleted, and damage below the recovery point is reported
@@ -64,6 +65,9 @@ func open(dir string, o Options) (*Log, error) {
 	lock, err := o.lockDir()
 	if err != nil {
 		return nil, err
+	}
+	if err := vfs.CloseNew(o.FS, o.Dir, layout.LogLock, isLogFile); err != nil {
+		return nil, errors.Join(err, lock.Release())
 	}
 	hasOwnWorkers := o.Workers == nil
 	if hasOwnWorkers {
@@ -135,6 +139,12 @@ const (
 	diskShareMin       = 1 << 20
 )
 
+// isLogFile reports whether an entry of a directory shows that a log is there.
+func isLogFile(e fs.DirEntry) bool {
+	_, isSegment := segment.ParseName(e.Name())
+	return isSegment || layout.Partition.Has(e.Name())
+}
+
 // makeDir creates the directory if it is missing, and makes its name durable. An earlier call may have ended
 // between these two steps, so it syncs the name until the log has stored its points.
 func (o *Options) makeDir() error {
@@ -144,7 +154,7 @@ func (o *Options) makeDir() error {
 		if err := o.checkParent(); err != nil { // A store would take the new directory for a partition.
 			return err
 		}
-		err = o.FS.Mkdir(o.Dir, 0o755)
+		err = vfs.MkdirClosed(o.FS, o.Dir)
 		if errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("%w: make its parent directory first", err)
 		}

@@ -31,6 +31,7 @@ func openOrCreate(name string, flag int, perm fs.FileMode) (*os.File, error) {
 				return f, err
 			}
 		}
+		perm = inheritClosed(name, perm)
 		f, err := os.OpenFile(name, flag|os.O_EXCL, perm)
 		if err == nil {
 			if err = handOver(f, name, perm); err == nil {
@@ -47,6 +48,7 @@ func openOrCreate(name string, flag int, perm fs.FileMode) (*os.File, error) {
 
 // makeDir creates a directory with owner, group and mode in the same way.
 func makeDir(name string, perm fs.FileMode) error {
+	perm = inheritClosed(name, perm)
 	if err := os.Mkdir(name, perm); err != nil {
 		return err
 	}
@@ -55,6 +57,21 @@ func makeDir(name string, perm fs.FileMode) error {
 		return err
 	}
 	return errors.Join(handOver(f, name, perm), f.Close())
+}
+
+// inheritClosed returns the permissions for a new entry. They leave out other users if a lock file beside it does.
+func inheritClosed(name string, perm fs.FileMode) fs.FileMode {
+	if IsClosed(perm) {
+		return perm
+	}
+	for _, lock := range [...]string{StoreLock, LogLock} {
+		var stat syscall.Stat_t
+		err := syscall.Stat(filepath.Join(filepath.Dir(name), lock), &stat)
+		if err == nil && IsClosed(fs.FileMode(stat.Mode)) {
+			return perm &^ OthersAccess
+		}
+	}
+	return perm
 }
 
 // handOver sets the owner, group and mode of a new file. They are those of the file that

@@ -43,12 +43,6 @@ type backupDir struct {
 // privateMode is that of a copy whose store is elsewhere. The permissions of that store are unknown.
 const privateMode = 0o700
 
-// othersAccess has the permissions of the users that are neither the owner nor in the group.
-const othersAccess = 0o007
-
-// IsClosed reports whether a directory with this mode admits only its owner and its group.
-func IsClosed(mode fs.FileMode) bool { return mode&othersAccess == 0 }
-
 // PartialSuffix ends the name of the directory that a snapshot is written to if its target does not
 // exist. It is renamed when the snapshot is complete and durable.
 const PartialSuffix = ".partial"
@@ -167,7 +161,7 @@ func (d *backupDir) create(from, dir string, write func() error) error {
 	return nil
 }
 
-// checkSource takes the mode of the data directory, and refuses a target inside of it.
+// checkSource takes the group's permissions from the data directory, and refuses a target inside of it.
 func (d *backupDir) checkSource() error {
 	if d.source == "" {
 		return nil
@@ -181,7 +175,7 @@ func (d *backupDir) checkSource() error {
 	}
 	info, err := d.fs.Stat(d.source)
 	if err == nil {
-		d.mode = info.Mode().Perm() | 0o700 // the copy must be writable
+		d.mode = info.Mode().Perm()&^vfs.OthersAccess | 0o700 // the copy must be writable
 	}
 	return err
 }
@@ -223,20 +217,12 @@ func (d *backupDir) takeExisting() error {
 	if err := d.checkVacant(); err != nil {
 		return errors.Join(err, lock.Undo())
 	}
+	// The copy is a new store, also where it replaces an incomplete or unused one.
+	if err := vfs.CloseNew(d.fs, d.path, datadir.LockFile, func(fs.DirEntry) bool { return false }); err != nil {
+		return errors.Join(err, lock.Undo())
+	}
 	d.lock = lock
-	d.closeExisting()
 	return nil
-}
-
-// closeExisting closes an existing target of a backup to other users, if a new one would be closed. The backup goes on
-// if that fails, because a mount point may have another owner or no permissions. The command then warns.
-func (d *backupDir) closeExisting() {
-	if d.restores || !IsClosed(d.mode) {
-		return
-	}
-	if info, err := d.fs.Stat(d.path); err == nil && !IsClosed(info.Mode()) {
-		_ = vfs.Chmod(d.fs, d.path, info.Mode()&^othersAccess)
-	}
 }
 
 // begin marks the directory as incomplete, and removes what an earlier attempt or an unused store has left.
@@ -416,7 +402,7 @@ func isRunFile(e fs.DirEntry) bool {
 
 // emptyEntries are those that an empty directory can have: what file systems put on a new volume, and what a copy
 // creates before it has marked the directory as incomplete.
-var emptyEntries = []string{"lost+found", ".snapshot", ".zfs", datadir.LockFile, datadir.ManifestFile + ".tmp"}
+var emptyEntries = append([]string{datadir.LockFile, datadir.ManifestFile + ".tmp"}, vfs.VolumeEntries...)
 
 // wasReceiving reports whether a directory has an interrupted backup of a running node, and nothing else. The mark
 // alone does not prove that, because the backup may be complete, or a node or a store may have used the directory since.

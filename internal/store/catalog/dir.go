@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"path/filepath"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -38,7 +39,7 @@ func findDir(fsys vfs.FS, dir string, readOnly bool) (made bool, err error) {
 	case readOnly:
 		return false, fmt.Errorf("%w: check the path, or open it for writing once to make it", err)
 	}
-	if err := fsys.Mkdir(dir, 0o755); err != nil {
+	if err := vfs.MkdirClosed(fsys, dir); err != nil {
 		if errors.Is(err, fs.ErrNotExist) {
 			return false, fmt.Errorf("%w: make its parent directory first", err)
 		}
@@ -51,6 +52,19 @@ func findDir(fsys vfs.FS, dir string, readOnly bool) (made bool, err error) {
 		return false, errors.Join(err, fsys.Remove(dir))
 	}
 	return true, nil
+}
+
+// lockAndClose locks a data directory, and closes it to other users if it has no store yet.
+func lockAndClose(fsys vfs.FS, dir string) (*datadir.Lock, error) {
+	lock, err := datadir.LockDir(fsys, dir)
+	if err != nil {
+		return nil, err
+	}
+	isData := func(e fs.DirEntry) bool { return layout.Root.Has(e.Name()) || hasData(fsys, dir, e) }
+	if err := vfs.CloseNew(fsys, dir, datadir.LockFile, isData); err != nil {
+		return nil, errors.Join(err, lock.Undo())
+	}
+	return lock, nil
 }
 
 // syncParent makes the name of an unused directory durable: the process that created it may
@@ -97,7 +111,7 @@ func LockDir(fsys vfs.FS, dir string) (path string, lock *datadir.Lock, err erro
 		return "", nil, err
 	}
 	if _, err = findDir(fsys, o.Dir, false); err == nil {
-		lock, err = datadir.LockDir(fsys, o.Dir)
+		lock, err = lockAndClose(fsys, o.Dir)
 	}
 	if err != nil {
 		return "", nil, fmt.Errorf("open data directory %s: %w%s", o.Dir, err, datadir.Advice(err))

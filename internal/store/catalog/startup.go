@@ -224,7 +224,7 @@ func (s *startup) lockDir() (*datadir.Lock, error) {
 	if lock := c.o.Node.Lock; lock != nil {
 		return lock.Lent(), nil
 	}
-	return datadir.LockDir(c.fs, c.dir)
+	return lockAndClose(c.fs, c.dir)
 }
 
 // refuseMember returns an error if a program opens the directory of a member as a plain store. m is

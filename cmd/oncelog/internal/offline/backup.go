@@ -83,22 +83,16 @@ func (b *backup) run(ctx context.Context) error {
 	return b.checkTorn()
 }
 
-// checkPlace warns if the finished copy will not last, or is less private than its store.
+// checkPlace warns if the finished copy will not last, or is open to other users.
 func (b *backup) checkPlace() {
 	warnIfVolatile(b.Stderr, b.to)
-	copied, err := b.fs.Stat(b.to)
-	if err == nil && !catalog.IsClosed(copied.Mode()) && b.wantsClosed() {
+	isOpen := func(name string) bool {
+		info, err := b.fs.Stat(name)
+		return err == nil && !vfs.IsClosed(info.Mode())
+	}
+	if isOpen(b.to) && isOpen(filepath.Join(b.to, vfs.StoreLock)) {
 		ui.Note(b.Stderr, "other users can read %s, because its permissions cannot be changed; close it, or a directory above it", b.to)
 	}
-}
-
-// wantsClosed reports whether the copy should be closed to other users. That of a peer always should.
-func (b *backup) wantsClosed() bool {
-	if b.dir == "" {
-		return true
-	}
-	source, err := b.fs.Stat(b.dir)
-	return err == nil && catalog.IsClosed(source.Mode())
 }
 
 // warnIfVolatile warns if a store that a command has written ends with the machine or container.

@@ -26,11 +26,10 @@ older records from the same bucket, as long as the original keeps them there.
 The command lists the partitions that have such records.
 
 TO must not exist, or be empty. It may be a mount point with lost+found, and
-keeps its owner, which the copied files get too. A new directory gets the
-permissions of DIR, and with --peer only its owner can open it. An existing one
-is closed to other users if a new one would be. What was written is removed if
-the backup fails or Ctrl-C stops it. Damaged partitions are copied as they are,
-and named.
+keeps its owner, which the copied files get too. The copy is closed to other
+users. A new directory gets the group's permissions from DIR, and none with
+--peer. What was written is removed if the backup fails or Ctrl-C stops it.
+Damaged partitions are copied as they are, and named.
 
 Records that are deleted during the backup are still copied, and their space is
 freed afterwards. On a full disk they are deleted immediately, and the backup

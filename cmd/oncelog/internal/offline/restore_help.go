@@ -36,7 +36,7 @@ A row is printed for each difference between the point and the bucket:
 
 DIR must not exist, or have no store in it. It may be a mount point, and keeps
 its owner, which the restored files get too. Entries such as lost+found stay.
-Only its owner can open a new directory. What was written is removed if the
+The store is closed to other users. What was written is removed if the
 restore fails or Ctrl-C stops it.
 Credentials come from the same places as for 'oncelog serve'. Read access is
 enough, but only with write access does a running original keep the point for as
