@@ -125,7 +125,7 @@ func (storeInside) OpenNode(dir string, o Options, n catalog.Node) (*nodeStores,
 	if err != nil {
 		return nil, err
 	}
-	return &nodeStores{first: s, defaults: s.catalog.StoredProperty(defaultsProperty)}, nil
+	return &nodeStores{first: s, defaults: s.catalog.StoredProperty(topicconfig.DefaultsProperty)}, nil
 }
 
 // Catalog returns the catalog of the stores.
@@ -157,7 +157,7 @@ func (h *nodeStores) Promote(ctx context.Context, term int32, q quorum.Quorum) (
 // at a time may call it.
 func (h *nodeStores) Refresh(ctx context.Context) error {
 	s := h.first
-	now := s.catalog.StoredProperty(defaultsProperty)
+	now := s.catalog.StoredProperty(topicconfig.DefaultsProperty)
 	if now == h.defaults || s.options.Kafka == nil {
 		return nil
 	}

@@ -71,7 +71,7 @@ func (b *Broker) join(dir string) error {
 	k.lease.started, k.lease.wanted = time.Now(), make(chan struct{}, 1)
 	k.news.Store(&news{unsettled: time.Now(), next: make(chan struct{})})
 	o := member.Options(*b.options.Cluster)
-	o.Store = b.options.Store
+	o.Store = b.options.storeOptions()
 	if k.member, err = member.Open(dir, o, member.Guest{Info: info, Answer: k.answer}); err != nil {
 		return err
 	}
@@ -196,6 +196,9 @@ func (k *clustered) refresh() *role {
 func (k *clustered) roleFor(source *node.Role) (r *role, err error) {
 	b := k.broker
 	if source.Leads {
+		if err := k.admit(source); err != nil {
+			return nil, err
+		}
 		if r, err = b.lead(source.Context, source.Store); err == nil {
 			r.term, r.orderedUntil = source.Term, k.look().orderedUntil()
 			r.tasks.Go(func() { k.freeInherited(r) })

@@ -77,6 +77,9 @@ func (k *clustered) renew() {
 	}
 	// Without a cluster id, the first leader has not set the store up yet.
 	if r := k.refresh(); r != nil && r.source == source && source.Context.Err() == nil && r.clusterID != "" {
+		if k.admit(source) != nil {
+			return
+		}
 		r.confirmed.Store(&began)
 		k.lease.confirmed.Store(&began)
 		k.announce()

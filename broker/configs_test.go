@@ -17,6 +17,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/internal/store/topicconfig"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/log"
 )
@@ -110,7 +111,14 @@ func (h *history) restart() {
 	if h.broker != nil {
 		stop(h.t, h.broker)
 	}
-	h.options.Topics = h.some()
+	next := h.some()
+	for _, name := range []string{"cleanup.policy", "retention.ms", "delete.retention.ms", "min.compaction.lag.ms"} {
+		_, had := h.options.Topics[name]
+		if _, has := next[name]; had && !has { // Leaving it out could be refused.
+			next[name] = topicconfig.Find(name).Standard
+		}
+	}
+	h.options.Topics = next
 	h.broker = start(h.t, "", h.options)
 	h.client = connect(h.t, h.broker)
 }

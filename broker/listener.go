@@ -17,6 +17,7 @@ import (
 type Listener struct {
 	// Name matters in a cluster: a client gets the addresses of the listeners with the name of its own.
 	// Listeners without a name, or with one that repeats, are matched by protection and then by order.
+	// A name also confirms a listener without a password on a store whose clients have had to authenticate.
 	Name string
 	// Address is a host and port; port 0 is a free one. "": a free port on 127.0.0.1.
 	Address string

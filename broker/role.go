@@ -93,6 +93,9 @@ func (b *Broker) newRole(store *oncelog.Store, policy AccessOptions) (r *role, e
 	if r.acls, err = auth.LoadAuthorizer(store, auth.Policy(policy)); err != nil {
 		return nil, err
 	}
+	if err := r.enforceFound(); err != nil {
+		return nil, err
+	}
 	if r.groupConfigs, err = loadGroupConfigs(store, b.options.Groups, b.options.Shares); err != nil {
 		return nil, err
 	}
@@ -117,6 +120,7 @@ func (b *Broker) lead(ctx context.Context, store *oncelog.Store) (*role, error) 
 	if err := r.takeOver(ctx); err != nil {
 		return nil, err
 	}
+	r.recordSafeguards(ctx, len(r.users.Names()) > 0)
 	for _, o := range r.options.Timers { // No client may create an input first. runTimers tries again, and logs the error.
 		_ = r.createTimerInput(ctx, o.Topic)
 	}

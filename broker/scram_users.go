@@ -56,6 +56,7 @@ func alterUsers(c *call, req *kmsg.AlterUserSCRAMCredentialsRequest) *kmsg.Alter
 	var refused map[string]error
 	failed := c.access.mayCluster(kmsg.ACLOperationAlter)
 	if failed == nil {
+		c.recordSafeguards(c.ctx, true)
 		refused, failed = c.users.Alter(c.ctx, req)
 	}
 	return alteredUsers(req, func(name string, what changeKind) error {

@@ -84,7 +84,7 @@ func (r *role) checkLost(ctx context.Context) error {
 }
 
 // checkProtection returns an error if the options ask for ACLs, and what those of the Kafka
-// node protected would be open. It logs rules that nothing enforces.
+// node protected would be open.
 func (r *role) checkProtection() error {
 	state, err := r.store.Property(kraft.StateProperty)
 	if err != nil {
@@ -100,8 +100,6 @@ func (r *role) checkProtection() error {
 		return refuse("are not known", "name the directory that has "+kraft.Dir+" in metadata.log.dir")
 	case o.Enforce && o.AllowWithoutRule && state == kraft.Withheld && rules == 0:
 		return refuse("were not taken over", "take them with oncelog.take.over=force")
-	case !o.Enforce && rules > 0:
-		r.logger.Warn("the directory has ACLs, but they protect nothing: every client may do everything. Set authorizer.class.name to enforce them", "access_rules", rules)
 	}
 	return nil
 }

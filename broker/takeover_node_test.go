@@ -1,10 +1,8 @@
 package broker_test
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
-	"log/slog"
 	"maps"
 	"os"
 	"path/filepath"
@@ -30,7 +28,7 @@ func kafkaNode(t *testing.T) (string, broker.Options) {
 	if err := os.CopyFS(dir, os.DirFS(nodeFixture)); err != nil {
 		t.Fatal(err)
 	}
-	return filepath.Join(dir, "data"), broker.Options{Store: oncelog.Options{MetadataDir: filepath.Join(dir, "meta"), Direct: true}}
+	return filepath.Join(dir, "data"), broker.Options{Access: everyone, Store: oncelog.Options{MetadataDir: filepath.Join(dir, "meta"), Direct: true}}
 }
 
 // TestTakeOver_Configs: clients get the same configurations, sources and synonyms as from Kafka,
@@ -91,8 +89,8 @@ func TestTakeOver_Access(t *testing.T) {
 	}
 }
 
-// TestTakeOver_RulesWithoutAuthorizer: each start says that the rules protect nothing, also one of
-// a store that a program has opened.
+// TestTakeOver_RulesWithoutAuthorizer: the broker does not start while Kafka's ACLs would protect nothing, unless that
+// is meant. That also applies to a store that a program has opened.
 func TestTakeOver_RulesWithoutAuthorizer(t *testing.T) {
 	dir, o := kafkaNode(t)
 	store, err := oncelog.Open(dir, o.Store)
@@ -100,17 +98,20 @@ func TestTakeOver_RulesWithoutAuthorizer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer store.Close(t.Context())
-	for range 2 {
-		var said bytes.Buffer
-		b, err := broker.New(store, broker.Options{Store: oncelog.Options{Logger: slog.New(slog.NewTextHandler(&said, nil))}})
+	for range 2 { // Only the first round takes them over.
+		if _, err := broker.New(store, broker.Options{}); !errors.Is(err, oncelog.ErrInvalidOptions) || !strings.Contains(err.Error(), "authorizer.class.name") {
+			t.Fatalf("got %v, want a refusal", err)
+		}
+		b, err := broker.New(store, broker.Options{Access: everyone})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if stop(t, b); !strings.Contains(said.String(), "protect nothing") {
-			t.Errorf("the log has %q", &said)
-		}
+		stop(t, b)
 	}
 }
+
+// everyone lets every client do everything, also if the store has ACLs.
+var everyone = broker.AccessOptions{SuperUsers: []string{"User:ANONYMOUS"}}
 
 // TestTakeOver_NoMetadata: the broker does not start open, and a retention alone removes nothing.
 // What clients set meanwhile stays when the metadata is supplied.

@@ -89,6 +89,7 @@ check_password() {
 	check "a client without it reads nothing" exits 2 '' "${consume[@]}" --client-config anonymous.properties
 	check "the admin address stays on this machine" only_local 9644
 	quietly docker rm --force opened
+	check "a start without the properties is refused" exits 2 'start with your file' docker run --rm -v oncelog:/data oncelog
 }
 
 # The container has the name that stands for it in the guide.

@@ -78,6 +78,18 @@ check "the guide restores it onto the disk" exits 0 copied follow /backup.md /ba
 start
 check "the broker serves the restored store" keeps_records
 
+systemctl stop oncelog
+mkdir /tmp/aside
+mv $units/oncelog.service.d/guide.conf /tmp/aside/service
+mv $units/oncelog.socket.d/guide.conf /tmp/aside/socket
+check "a start without the drop-ins is refused" exits 1 '' start
+check "the error names the authorizer" grep -q 'without authorizer.class.name' /broker.log
+systemctl stop oncelog.socket oncelog.service
+mv /tmp/aside/service $units/oncelog.service.d/guide.conf
+mv /tmp/aside/socket $units/oncelog.socket.d/guide.conf
+start
+check "the broker serves with its drop-ins again" keeps_records
+
 # The units become those of release 0.8.0, in which the operator has edited the command line and the address.
 systemctl stop oncelog
 rm $units/oncelog.{service,socket}.d/guide.conf

@@ -14,8 +14,16 @@ import (
 // Load decodes a property of the store, if there is one.
 func Load(store *oncelog.Store, name string, into any) error {
 	text, err := store.Property(name)
-	if err != nil || text == "" {
+	if err != nil {
 		return err
+	}
+	return Decode(name, text, into)
+}
+
+// Decode decodes the text of a property, unless it is empty.
+func Decode(name, text string, into any) error {
+	if text == "" {
+		return nil
 	}
 	if err := json.Unmarshal([]byte(text), into); err != nil {
 		return fmt.Errorf("read %s of the store: %w", name, err)

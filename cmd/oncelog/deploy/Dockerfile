@@ -29,7 +29,7 @@ COPY --from=build --chown=65532:65532 /empty /tmp/kafka-logs
 COPY --from=build --chown=65532:65532 /empty /tmp/kraft-combined-logs
 COPY --from=build --chown=65532:65532 /empty /bitnami/kafka/data
 COPY --from=build --chown=65532:65532 /empty /kafka/data
-# A backup gets the mode of its data directory. COPY keeps the mode only of the directories below its source.
+# These directories are closed to other users. COPY keeps the mode only of the directories below its source.
 COPY --from=build --chown=65532:65532 /closed /
 USER 65532:65532
 VOLUME /data

@@ -169,6 +169,9 @@ func (n *Node) Close(ctx context.Context) error {
 // Done is closed when the node has closed its files: after Close, or after it has stopped by itself.
 func (n *Node) Done() <-chan struct{} { return n.done }
 
+// Refuse stops the node because its owner cannot work with the cluster's store. Err then returns the cause.
+func (n *Node) Refuse(cause error) { n.stop(cause) }
+
 // Err returns why the node has stopped by itself, or nil.
 func (n *Node) Err() error {
 	if err := context.Cause(n.running); err != ErrClosed {

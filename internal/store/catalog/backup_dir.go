@@ -417,7 +417,7 @@ func wasReceiving(m *datadir.Manifest, entries []fs.DirEntry) bool {
 // isUnused reports whether a manifest has no more than a broker records when it starts in an empty directory.
 func isUnused(m *datadir.Manifest) bool {
 	for name := range m.Properties {
-		if name != kraft.ClusterProperty && name != datadir.RevisionProperty {
+		if name != kraft.ClusterProperty && name != datadir.RevisionProperty && name != datadir.SafeguardsProperty {
 			return false
 		}
 	}

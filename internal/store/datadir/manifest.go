@@ -68,6 +68,9 @@ type Manifest struct {
 	Properties map[string]string
 }
 
+// SafeguardsProperty is the property in which a broker records the settings that protect or keep the store's data.
+const SafeguardsProperty = "broker.safeguards"
+
 // Topic is the entry of a topic in the manifest.
 type Topic struct {
 	Name       string

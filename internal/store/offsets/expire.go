@@ -33,7 +33,7 @@ type ExpireOptions struct {
 func (s *Store) Expire(ctx context.Context, o ExpireOptions) (n int, err error) {
 	never := clock.At(math.MinInt64)
 	e := expiry{ExpireOptions: o, now: s.o.Now().UnixMilli(), old: never, half: never, emptied: s.o.Cutoff(emptyAgeMax), cutoff: s.o.Cutoff}
-	if retention := s.o.Retention; retention > 0 {
+	if retention := s.Retention(); retention > 0 {
 		e.old = s.o.Cutoff(retention)
 		e.half = s.o.Cutoff(retention / 2)
 		e.emptied = s.o.Cutoff(min(retention, emptyAgeMax))
@@ -48,6 +48,34 @@ func (s *Store) Expire(ctx context.Context, o ExpireOptions) (n int, err error) 
 		err = errors.Join(err, failed)
 	}
 	return n, err
+}
+
+// Retention returns how long Expire keeps offsets, or 0 if there is no limit.
+func (s *Store) Retention() time.Duration {
+	if s.o.Retention == 0 {
+		return 0
+	}
+	return max(s.o.Retention, time.Duration(s.keptFor.Load()))
+}
+
+// KeepAtLeast overrides a shorter Options.Retention.
+func (s *Store) KeepAtLeast(retention time.Duration) { s.keptFor.Store(int64(retention)) }
+
+// FindOutlived returns a group with an offset that is older than the retention by the present time. It skips the
+// partitions that cannot be read, because Expire deletes nothing from them.
+func (s *Store) FindOutlived(ctx context.Context) (group string, found bool) {
+	if s.Retention() == 0 {
+		return "", false
+	}
+	cutoff := func(age time.Duration) clock.Cutoff { return clock.At(s.o.Now().Add(-age).UnixMilli()) }
+	e := expiry{old: cutoff(s.Retention()), cutoff: cutoff}
+	for p := range s.present() {
+		names, err := s.names(ctx, p, func(g *groupState) bool { return g.any(e.expired) })
+		if err == nil && len(names) > 0 {
+			return names[0], true
+		}
+	}
+	return "", false
 }
 
 // emptyAgeMax is how long a group without members and offsets is kept. Kafka deletes it at its next

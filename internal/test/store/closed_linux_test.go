@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"context"
 	"io/fs"
 	"net"
 	"os"
@@ -77,7 +78,7 @@ func storeWithSecret(t *testing.T, dir, topic string, o oncelog.Options) *oncelo
 func appendSecret(t *testing.T, s *oncelog.Store, topic string) {
 	check(s.CreateTopic(t.Context(), topic, oncelog.TopicConfig{}))
 	p := must(s.Find(oncelog.TopicPartition{Topic: topic}))
-	must(p.Append(t.Context(), secretBatch(), log.AppendOptions{}))
+	must(p.Append(t.Context(), secretBatch(), oncelog.AppendOptions{}))
 }
 
 // openStoreDir returns the directory of a store that other users can read, as earlier releases have created it.
@@ -103,12 +104,15 @@ func TestNewDirectory_ClosedToOthers(t *testing.T) {
 		"log": func(t *testing.T, dir string, fsys vfs.FS) {
 			l := must(log.Open(dir, log.Options{FS: fsys}))
 			must(l.Append(t.Context(), secretBatch(), log.AppendOptions{}))
-			check(l.Close(t.Context()))
+			must(l.Close(t.Context()))
 		},
 		"node": func(t *testing.T, dir string, fsys vfs.FS) {
 			l := must(net.Listen("tcp", "127.0.0.1:0"))
 			n := must(cluster.Open(dir, cluster.Options{Node: 1, Peers: map[int32]string{1: l.Addr().String()}, Listener: l, Store: oncelog.Options{FS: fsys}}))
-			appendSecret(t, must(n.AwaitLead(t.Context())).Store, "a")
+			check(n.Lead(t.Context(), func(_ context.Context, s *oncelog.Store) error {
+				appendSecret(t, s, "a")
+				return nil
+			}))
 			check(n.Close(t.Context()))
 		},
 		"backup of an open store": func(t *testing.T, dir string, fsys vfs.FS) {
@@ -199,7 +203,7 @@ func TestExistingDirectory_KeepsModes(t *testing.T) {
 	for range 2 {
 		l := must(log.Open(dir, log.Options{}))
 		must(l.Append(t.Context(), secretBatch(), log.AppendOptions{}))
-		check(l.Close(t.Context()))
+		must(l.Close(t.Context()))
 		if len(exposedSecrets(t, dir)) > 0 {
 			return
 		}

@@ -115,7 +115,7 @@ func TestDeploy_AdvisedDirectories(t *testing.T) {
 	}
 }
 
-// TestDeploy_ClosedDirectories: a backup gets the mode of the data directory, and not that of the parent that hides it.
+// TestDeploy_ClosedDirectories: only their owner can open the data directories of the unit and of the image.
 func TestDeploy_ClosedDirectories(t *testing.T) {
 	unit, err := os.ReadFile("../../deploy/oncelog.service")
 	mustSucceed(t, err)

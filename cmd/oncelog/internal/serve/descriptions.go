@@ -195,7 +195,7 @@ var accessProperties = []Description{
 	{"client.passwords", "password", "", "Passwords of `client.users`, in the same order.", ""},
 	{"connections.max.reauth.ms", "integer", "0", "Time after which a client must authenticate again. 0 means never. A session also ends when its token expires.", "If it differs between the password mechanisms of a listener, oncelog applies the shortest time to all of them."},
 	{"authorizer.class.name", "string", "", "Set it to `org.apache.kafka.metadata.authorizer.StandardAuthorizer` to enforce ACLs.", "Custom classes are not supported."},
-	{"super.users", "list", "", "Principals that may do everything, separated by semicolons.", ""},
+	{"super.users", "list", "", "Principals that may do everything, separated by semicolons.", "`User:ANONYMOUS` also confirms a start without the authorizer or the passwords that the store has had."},
 	{"allow.everyone.if.no.acl.found", "boolean", "false", "Allow all access to resources that have no ACL.", ""},
 }
 

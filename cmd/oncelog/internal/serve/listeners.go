@@ -50,6 +50,9 @@ func (s *serving) setListeners(p *settings.Properties, line *commandLine) {
 	for _, e := range list {
 		r.check(e)
 		l := s.listener(scope{p, e})
+		if !e.named && len(list) == 1 { // A name would tell the broker that the protocol is chosen.
+			l.Name = ""
+		}
 		l.Advertise = advertisedFor(e, advertised, len(list) == 1)
 		s.options.Listeners = append(s.options.Listeners, l)
 	}

@@ -73,7 +73,6 @@ func configure(line *commandLine, flags *pflag.FlagSet, environment []string) (*
 			row.apply(v)
 		}
 	}
-	s.anySocket = s.listenSource == settings.FromDefault && !flags.Changed("default-listen")
 	if s.memory {
 		s.checkMemory(p)
 	} else {
@@ -83,6 +82,7 @@ func configure(line *commandLine, flags *pflag.FlagSet, environment []string) (*
 	profiles := p.Get("oncelog.admin.profiles")
 	s.localProfiles = profiles.Text == "" && p.Get("oncelog.admin.address").Source == settings.FromDefault || profiles.Choice("true", "false") == "false"
 	s.setListeners(p, line)
+	s.anySocket = s.listenSource == settings.FromDefault && !flags.Changed("default-listen")
 	s.setUsers(p)
 	s.checkTogether(p)
 	s.setCluster(p)
