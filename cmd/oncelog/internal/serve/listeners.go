@@ -50,7 +50,7 @@ func (s *serving) setListeners(p *settings.Properties, line *commandLine) {
 	for _, e := range list {
 		r.check(e)
 		l := s.listener(scope{p, e})
-		if !e.named && len(list) == 1 { // A name would tell the broker that the protocol is chosen.
+		if !e.named && len(list) == 1 { // The broker takes a name as proof that the protocol is chosen.
 			l.Name = ""
 		}
 		l.Advertise = advertisedFor(e, advertised, len(list) == 1)
