@@ -90,9 +90,9 @@ func appendFields(list []field, v reflect.Value, name string) []field {
 			list = appendFields(list, v.Index(i), fmt.Sprintf("%s[%d]", name, i))
 		}
 	case reflect.Struct:
-		for f, value := range v.Fields() {
-			if f.IsExported() && f.Name != "Store" {
-				list = appendFields(list, value, name+"."+f.Name)
+		for i := range v.NumField() { // The iterator Fields would move list to the heap in every call.
+			if f := v.Type().Field(i); f.IsExported() && f.Name != "Store" {
+				list = appendFields(list, v.Field(i), name+"."+f.Name)
 			}
 		}
 	}
