@@ -84,7 +84,7 @@ func (c *Clock) Cutoff(age time.Duration) Cutoff {
 	byWall := now - age.Milliseconds()
 	cutoff := At(min(c.quorum.decide(c.spans, func(spans []Span) int64 { return ago(spans, age) }), byWall))
 	isSetBack := wasSetBack(c.spans) || slices.ContainsFunc(c.quorum.peers, func(p Peer) bool { return wasSetBack(p.spans()) })
-	if !isSetBack || age <= 0 || cutoff.Certain == never {
+	if !isSetBack || age < time.Millisecond || cutoff.Certain == never {
 		return cutoff
 	}
 

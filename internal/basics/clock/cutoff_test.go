@@ -200,3 +200,14 @@ func TestCutoff_MoreBootsThanSpans(t *testing.T) {
 		}
 	}
 }
+
+// One nanosecond means "at once", as for delete.retention.ms=0.
+func TestCutoff_TinyAgeAfterSetBack(t *testing.T) {
+	now := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
+	c := New(func() time.Time { return now })
+	c.Cutoff(time.Second)
+	now = now.Add(-time.Hour)
+	if got, want := c.Cutoff(time.Nanosecond).Certain, c.Cutoff(0).Certain; got != want {
+		t.Errorf("the cutoff is %d, want that of the age 0, %d", got, want)
+	}
+}
