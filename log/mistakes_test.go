@@ -15,9 +15,9 @@ func TestCalls_UnknownOptionValues(t *testing.T) {
 	_, errs["Origin"] = b.l.Append(ctx, plain(1, "a"), AppendOptions{Origin: OriginCoordinator + 1})
 	_, errs["Reserve"] = b.l.Append(ctx, plain(1, "a"), AppendOptions{Reserve: ReserveAll + 1})
 	_, errs["AppendMarker"] = b.l.AppendMarker(ctx, batch.Marker{}, MarkerOptions{Durability: 255})
-	_, errs["Measure"] = b.l.Measure(0, 2)
-	_, errs["OffsetForTime"] = b.l.OffsetForTime(0, 2)
-	_, errs["MaxTimestamp"] = b.l.MaxTimestamp(2)
+	_, errs["Measure"] = b.l.Measure(0, ReadUncommitted+1)
+	_, errs["OffsetForTime"] = b.l.OffsetForTime(0, ReadUncommitted+1)
+	_, errs["MaxTimestamp"] = b.l.MaxTimestamp(ReadUncommitted + 1)
 	for name, err := range errs {
 		if !errors.Is(err, ErrInvalidOptions) {
 			t.Errorf("%s: %v", name, err)

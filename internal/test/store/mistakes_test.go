@@ -46,7 +46,7 @@ func TestCalls_UnknownOptionValues(t *testing.T) {
 	p, b := findPartition(t, s, 0), recordsOf(batch.Plain, "refused")
 	producer, err := s.Transactions().InitProducerID(ctx, "id", txn.InitOptions{Timeout: time.Minute})
 	succeed(t, err)
-	const durability, isolation = oncelog.DurabilityFsync + 1, oncelog.ReadCommitted + 1
+	const durability, isolation = oncelog.DurabilityFsync + 1, oncelog.ReadUncommitted + 1
 	o := oncelog.AppendOptions{Durability: durability}
 	_, _, trySearch := p.TrySearch(oncelog.TimeSearch{Isolation: isolation})
 	for name, err := range map[string]error{
