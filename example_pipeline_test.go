@@ -204,7 +204,7 @@ func export(ctx context.Context, store *oncelog.Store, upsert func(context.Conte
 		return upsert(ctx, collected)
 	}
 	return store.RunPipeline(ctx, o, func(ctx context.Context, r *oncelog.Record, out *oncelog.Output) error {
-		rows = append(rows, r.Clone())
+		rows = append(rows, r)
 		return nil
 	})
 }

@@ -158,13 +158,12 @@ func (o *ReaderOptions) validate() error {
 	return hook.CheckIsolation(o.Isolation)
 }
 
-// Record is a record returned by a Reader. It is valid only until the reader reads again, seeks or is closed, and so
-// are its key, value and headers. Clone copies it, and so does Poll unless ReaderOptions.ReuseRecords is set.
+// Record is a record of a partition. Those of Reader.Poll, Store.ReadTopic and a pipeline belong to the caller, unless
+// ReuseRecords is set. The other methods of a Reader lend their record: with its key, value and headers, it is valid only
+// until the reader reads again, seeks or is closed. Clone copies it.
 //
-// Under the race detector, the key and value of a record are overwritten as soon as that is allowed, so that even a small
-// test shows a program that keeps them.
-//
-// A Record has the String of TopicPartition, so %v prints only its partition.
+// Under the race detector, the key and value of a lent record are overwritten as soon as that is allowed, so that even a
+// small test shows a program that keeps them.
 type Record struct {
 	TopicPartition
 	Offset    int64
@@ -172,6 +171,11 @@ type Record struct {
 	Key       []byte // nil: null
 	Value     []byte // nil: null
 	Headers   batch.Headers
+}
+
+// String returns the partition and the offset, and the first 100 characters of the key and the value.
+func (r Record) String() string {
+	return fmt.Sprintf("%s, offset %d: key %.100q, value %.100q", r.TopicPartition, r.Offset, r.Key, r.Value)
 }
 
 // Clone returns a copy that stays valid.

@@ -99,15 +99,17 @@ func BenchmarkRecordScan(b *testing.B) {
 func BenchmarkRecordPipeline(b *testing.B) {
 	for _, level := range []oncelog.Durability{oncelog.DurabilityOS, oncelog.DurabilityFsync} {
 		for _, shape := range recordShapes {
-			b.Run(fmt.Sprintf("level=%s/shape=%s", level, shape.name), func(b *testing.B) {
-				s := storeWithBacklog(b, level, shape)
-				repeatBacklog(b, func(round int) error {
-					o := oncelog.PipelineOptions{Group: fmt.Sprint("group-", round), Topic: "t", StopAtEnd: true}
-					return s.RunPipeline(b.Context(), o, func(_ context.Context, r *oncelog.Record, out *oncelog.Output) error {
-						return out.Send("out", oncelog.Message{Key: r.Key, Value: r.Value, Headers: shape.headers})
+			for _, reuse := range []bool{false, true} {
+				b.Run(fmt.Sprintf("level=%s/shape=%s/reuse=%t", level, shape.name, reuse), func(b *testing.B) {
+					s := storeWithBacklog(b, level, shape)
+					repeatBacklog(b, func(round int) error {
+						o := oncelog.PipelineOptions{Group: fmt.Sprint("group-", round), Topic: "t", StopAtEnd: true, ReuseRecords: reuse}
+						return s.RunPipeline(b.Context(), o, func(_ context.Context, r *oncelog.Record, out *oncelog.Output) error {
+							return out.Send("out", oncelog.Message{Key: r.Key, Value: r.Value, Headers: shape.headers})
+						})
 					})
 				})
-			})
+			}
 		}
 	}
 }

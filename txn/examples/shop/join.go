@@ -27,8 +27,7 @@ type receipt struct {
 	Paid    uint32 `json:"paid,omitempty"`
 }
 
-// half is an order or a payment that waits for its partner. It shares no memory with its record, which is valid only
-// until the handler returns.
+// half is an order or a payment that waits for its partner.
 type half struct {
 	Topic string
 	Cents uint32
