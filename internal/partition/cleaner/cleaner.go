@@ -59,6 +59,8 @@ type Store interface {
 	InCluster() bool
 	// SettledElsewhere returns the lowest result of Cleaner.Settled on those nodes, or 0 if one is not known.
 	SettledElsewhere(context.Context, Target) int64
+	// FirstUnread returns the offset from which on a log must keep its tombstones, because a pipeline has yet to read them.
+	FirstUnread(context.Context, Target) int64
 	// EmptyJournal removes from the commit journal what was flushed before the call.
 	EmptyJournal(ctx context.Context) error
 	// Borrowed reports whether another process is copying the directory.

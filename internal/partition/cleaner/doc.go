@@ -14,6 +14,8 @@
 //
 //   - A record is removed only for a newer one that is committed, undamaged and on the device.
 //   - A tombstone gets its horizon only after the older records of its key are gone.
+//   - A tombstone stays until every pipeline has read it. A pipeline that begins later does not need the tombstones
+//     that have a horizon, so each node of a cluster may decide by the offsets that it has.
 //   - A marker gets its horizon only after all batches of its transaction are gone.
 //   - A horizon counts only if this copy of the log was clean below it. In a cluster all copies must
 //     have been so for TombstoneAge (progress.go).

@@ -17,6 +17,7 @@ type rules struct {
 	age       int64        // ms from the setting of a horizon to the horizon
 	old       clock.Cutoff // of age
 	removable int64        // a horizon that has passed counts only below this offset, which is at most from
+	unread    int64        // tombstones stay from this offset on, whatever their horizon
 	last      lastBatches
 	isPartial bool // the round skips segments, so it removes only superseded and aborted records; see hurry.go
 }
@@ -206,7 +207,8 @@ func (f *filter) choose(b batch.Batch) (s selection, err error) {
 	if s, err = f.unpack(b); err != nil {
 		return s, err
 	}
-	body, base, expired := s.body, b.BaseOffset(), f.hasExpired(b)
+	body, base := s.body, b.BaseOffset()
+	expired := f.hasExpired(b) && b.LastOffset() < f.unread
 	kept, err := s.beginCopy(b, len(body))
 	if err != nil {
 		return s, err

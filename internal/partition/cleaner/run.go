@@ -162,8 +162,9 @@ func (r *run) round(s *State, from, limit int64) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
+	unread := c.store.FirstUnread(r.ctx, r.Target)
 	age := r.Policy.TombstoneAge
-	r.filter.begin(rules{keys: keys, from: from, end: end, removable: removable, last: newLastBatches(producers),
+	r.filter.begin(rules{keys: keys, from: from, end: end, removable: removable, unread: unread, last: newLastBatches(producers),
 		horizon: c.clock.Now() + age.Milliseconds(), age: age.Milliseconds(), old: c.clock.Cutoff(age)})
 	if n, err := r.rewrite(s, 0, s.below(end)); err != nil {
 		return 0, r.keepProgress(from, s.Segments[n].Base, err)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sync/atomic"
 
@@ -128,6 +129,13 @@ func (k *compaction) InCluster() bool { return k.o.Node.Member && k.o.Node.Settl
 func (k *compaction) SettledElsewhere(ctx context.Context, t cleaner.Target) int64 {
 	topic, _ := k.registry.Topic(t.Partition.Topic) // no node knows the key of a topic that is gone
 	return k.o.Node.Settled(ctx, PartitionKey{Topic: datadir.WALTopicID(t.Partition.Topic, topic.ID), Partition: t.Partition.Index})
+}
+
+func (k *compaction) FirstUnread(ctx context.Context, t cleaner.Target) int64 {
+	if k.o.FirstUnread == nil {
+		return math.MaxInt64
+	}
+	return k.o.FirstUnread(ctx, t.Partition)
 }
 
 // mark records that compaction has begun, if it has.

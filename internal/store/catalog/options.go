@@ -2,12 +2,14 @@ package catalog
 
 import (
 	"cmp"
+	"context"
 	"log/slog"
 	"runtime"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/clock"
 	"github.com/oncelog/oncelog/internal/partition/cleaner"
+	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -51,8 +53,10 @@ type Options struct {
 	// CompactionOf returns the cleanup policy and the fields of the cleaner that are in effect for a
 	// topic, and whether they are known. t has no Partitions. nil: those of its stored configuration.
 	CompactionOf func(t *TopicInfo, defaults TopicConfig) (TopicConfig, bool)
-	sizes        *sizes
-	Events       func(Event) // may be nil; must not call methods that change the catalog, since changeMu may be held
+	// FirstUnread returns the offset from which on a partition must keep its tombstones. nil: there is none.
+	FirstUnread func(context.Context, topic.Partition) int64
+	sizes       *sizes
+	Events      func(Event) // may be nil; must not call methods that change the catalog, since changeMu may be held
 }
 
 // Defaults of Options.

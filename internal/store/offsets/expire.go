@@ -23,7 +23,7 @@ type ExpireOptions struct {
 }
 
 // Expire deletes offsets that are older than Options.Retention or their own time, and groups
-// that have nothing left. It never deletes an offset that is pending in a transaction or has
+// that have nothing left. It never deletes an offset that has PipelineMark, is pending in a transaction or has
 // just been committed, nor a group with an ongoing transaction or recorded members. It
 // returns how many offsets it deleted, once that is durable. It continues after an error of a
 // partition.
@@ -112,10 +112,10 @@ func (x *expiry) reads(g *groupState, topic string) bool {
 }
 
 // ages reports whether an offset is to be committed again, for its reader or because its time is stray. This is not done
-// for an offset with its own time to expire.
+// for an offset that has its own time to expire, or never expires.
 func (x *expiry) ages(e *entry) bool {
 	v := &e.committed
-	if !e.isCommitted() || e.pending != nil || v.expireMs >= 0 {
+	if !e.isCommitted() || e.pending != nil || v.expireMs >= 0 || e.isOfPipeline() {
 		return false
 	}
 	return x.renews(x.old, v.commitMs) || (x.half.IsOld(v.commitMs) && x.reads(e.topic.group, e.topic.name))
@@ -136,7 +136,7 @@ func (x *expiry) hasStrayState(g *groupState) bool {
 // expired reports whether an offset is too old.
 func (x *expiry) expired(e *entry) bool {
 	g, v := e.topic.group, &e.committed
-	if !e.isCommitted() || e.pending != nil || x.kept(g, e.topic.name) {
+	if !e.isCommitted() || e.pending != nil || e.isOfPipeline() || x.kept(g, e.topic.name) {
 		return false
 	}
 	if v.expireMs >= 0 {

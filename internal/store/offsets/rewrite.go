@@ -52,12 +52,17 @@ func (r *rewrite) full() bool {
 // recommit commits an offset for an entry again with its other fields, at a time in ms. The
 // record itself has the current time, as the log may refuse old ones.
 func (r *rewrite) recommit(e *entry, offset, at int64) {
+	r.recommitAs(e, offset, at, e.committed.metadata)
+}
+
+// recommitAs is recommit with other metadata.
+func (r *rewrite) recommitAs(e *entry, offset, at int64, metadata string) {
 	if r.more = r.more || r.full(); r.more {
 		return
 	}
 	v := &e.committed
 	r.w.Key = grouprecord.AppendOffsetKey(r.w.Key[:0], e.topic.group.name, e.topic.name, e.partition)
-	r.w.Value = appendValue(r.w.Value[:0], &Commit{Offset: offset, LeaderEpoch: v.leaderEpoch, Metadata: v.metadata, ExpireMs: max(v.expireMs, 0)}, at, r.version)
+	r.w.Value = appendValue(r.w.Value[:0], &Commit{Offset: offset, LeaderEpoch: v.leaderEpoch, Metadata: metadata, ExpireMs: max(v.expireMs, 0)}, at, r.version)
 	// The text may have half the size of a full batch.
 	if r.more = r.count > 0 && r.w.Len()+len(r.w.Key)+len(r.w.Value) > r.bytes; r.more {
 		return
