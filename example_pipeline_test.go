@@ -254,6 +254,56 @@ func deduplicate(ctx context.Context, store *oncelog.Store) error {
 	})
 }
 
+// Two orders are deleted while the pipeline is stopped. It goes on only after the program has accepted that loss.
+func ExampleStore_RunPipeline_overtaken() {
+	ctx := context.Background()
+	store := shop(ctx)
+	defer store.Close(ctx)
+	run := func() error {
+		o := oncelog.PipelineOptions{Group: "billing", Topic: "orders", StopAtEnd: true}
+		return store.RunPipeline(ctx, o, func(_ context.Context, order *oncelog.Record, _ *oncelog.Output) error {
+			fmt.Printf("%s\n", order.Value)
+			return nil
+		})
+	}
+	check(run())
+	sendPairs(ctx, store, "orders", "=figs", "=limes", "=dates")
+	must(must(store.Find(oncelog.TopicPartition{Topic: "orders"})).DeleteRecords(ctx, 5))
+
+	fmt.Println("overtaken:", errors.Is(run(), oncelog.ErrOffsetOutOfRange))
+	check(skipDeleted(ctx, store, "billing"))
+	check(run())
+	// Output:
+	// apples
+	// pears
+	// plums
+	// overtaken: true
+	// dates
+}
+
+// skipDeleted moves the offsets of a group past the records that were deleted before it read them.
+func skipDeleted(ctx context.Context, store *oncelog.Store, group string) error {
+	committed, err := store.Groups().FetchAll(ctx, nil, group, false)
+	if err != nil {
+		return err
+	}
+	for _, c := range committed {
+		p, err := store.Find(c.Partition)
+		if err != nil {
+			return err
+		}
+		at, err := p.Offsets()
+		if err == nil && c.Offset < at.LogStart {
+			next := oncelog.OffsetCommit{Partition: c.Partition, Offset: at.LogStart, LeaderEpoch: -1, Metadata: c.Metadata}
+			err = store.Groups().Commit(ctx, group, []oncelog.OffsetCommit{next}, oncelog.CommitOptions{})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // sendPairs stores records that are given as "key=value".
 func sendPairs(ctx context.Context, store *oncelog.Store, topic string, pairs ...string) {
 	producer := must(store.NewProducer(ctx, oncelog.ProducerOptions{}))

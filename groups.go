@@ -34,6 +34,7 @@ type Groups struct {
 	// earlyReaders also has the closed ones, until the store's first search for expired offsets. It is nil afterwards,
 	// and in a store that makes no such search.
 	earlyReaders map[subscription]bool
+	unmarked     []string // groups of pipelines whose offsets may lack their mark; see findPipelines
 }
 
 // subscription is a topic with an open reader of a group.
@@ -372,14 +373,21 @@ func (g *Groups) DeleteOffsets(ctx context.Context, group string, partitions []T
 func (g *Groups) MemoryBytes() int64 { return g.offsets.MemoryBytes() }
 
 // Expire removes offsets older than Options.OffsetsRetention, if that is set, of groups without members. It
-// keeps an offset while an ongoing transaction commits to the partition, or a Reader of the
-// group for the topic is open. It also removes groups that have had neither members nor offsets
+// keeps the offsets of pipelines. It keeps others while an ongoing transaction commits to the partition, or a Reader
+// of the group for the topic is open. It also removes groups that have had neither members nor offsets
 // for ten minutes. The store calls it every ten minutes.
 func (g *Groups) Expire(ctx context.Context) (int, error) {
 	if err := cmp.Or(g.store.leads(), g.closed()); err != nil {
 		return 0, err
 	}
-	return g.offsets.Expire(ctx, offsets.ExpireOptions{Reads: g.reads})
+	return g.expire(ctx, g.reads)
+}
+
+// expire is Expire with a function that reports whether a group has a reader for a topic.
+func (g *Groups) expire(ctx context.Context, reads func(group, topic string) bool) (int, error) {
+	_, unmarked := g.markPipelines(ctx) // What keeps an offset from its mark also keeps it from expiring.
+	n, err := g.offsets.Expire(ctx, offsets.ExpireOptions{Reads: reads})
+	return n, cmp.Or(err, unmarked)
 }
 
 // expireUnread is Expire for the store's task. Its first run may be in Close, when a program has closed the readers
@@ -393,7 +401,7 @@ func (g *Groups) expireUnread(ctx context.Context) error {
 		return err
 	}
 	reads := func(group, topic string) bool { return early[subscription{group, topic}] || g.reads(group, topic) }
-	_, err := g.offsets.Expire(ctx, offsets.ExpireOptions{Reads: reads})
+	_, err := g.expire(ctx, reads)
 	return err
 }
 

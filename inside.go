@@ -143,6 +143,7 @@ func (h *nodeStores) Promote(ctx context.Context, term int32, q quorum.Quorum) (
 		return nil, err
 	}
 	s := &Store{options: f.options, catalog: f.catalog, files: f.files, now: f.now, clock: f.clock, tier: f.tier, producers: &openProducers{}}
+	s.newestGroups = f.newestGroups
 	s.storeAccess = owner.NewAccess(storeInside{s})
 	if err := s.start(ctx); err != nil {
 		m.Depose(err)

@@ -114,7 +114,7 @@ type Options struct {
 	// default is 24 hours.
 	ProducerExpiration time.Duration
 	// OffsetsRetention is the time after which the committed offsets of a group are removed, if the
-	// group has no members and no open Reader. The group then processes its records again. By default
+	// group is no pipeline's, and has no members and no open Reader. The group then processes its records again. By default
 	// offsets are kept until Groups.Delete, Groups.DeleteOffsets or DeleteTopic removes them. If package
 	// broker opens the store, the default is 7 days, as in Kafka.
 	OffsetsRetention time.Duration

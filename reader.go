@@ -134,8 +134,7 @@ type ReaderOptions struct {
 	// each reads all partitions that it was given. Give them different Partitions.
 	Group string
 	// Reset is where the reader continues in a partition that does not have the required
-	// offset. The zero value is the first record for a reader with a Group, and an error for
-	// others.
+	// offset. By default, the reader returns an error instead of skipping deleted records.
 	Reset Reset
 	// BytesMax limits how much is read at once, over all partitions. The reader keeps that memory until you have taken
 	// its records. It begins with 64 KiB, or one batch if that is larger, and reads more while you keep up.

@@ -571,7 +571,9 @@ func (r *Reader) locateAdded(ctx context.Context, view *Store, added []*source) 
 			return err
 		}
 		s.log = l
-		s.view.Position = l.Frontiers().LogStart
+		if r.options.Reset != ResetDefault { // Otherwise the first read reports the records that are deleted already.
+			s.view.Position = l.Frontiers().LogStart
+		}
 		names = append(names, s.TopicPartition)
 	}
 	if r.options.Group == "" || len(added) == 0 {

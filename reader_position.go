@@ -52,7 +52,8 @@ func AtTime(t time.Time) Start { return Start{startTime, t.UnixMilli()} }
 type Reset uint8
 
 const (
-	// ResetDefault is ResetEarliest for a reader with a Group, and ResetNone without.
+	// ResetDefault is ResetNone, so that a reader skips no record unnoticed. A reader with a Group also follows that group:
+	// to the start of a topic that was created again, and back to where a partition has lost its end.
 	ResetDefault  Reset = iota
 	ResetEarliest       // at the first record
 	ResetLatest         // after the last record that the isolation level shows
@@ -147,8 +148,7 @@ func (r *Reader) Positions() map[TopicPartition]int64 {
 }
 
 // Seek moves to an offset, which only the next read checks. If it is out of range, that read returns an
-// *OffsetError, or continues where ReaderOptions.Reset says and reports EventOffsetReset. With a Group, the
-// default is to continue at the first record, so set ResetNone to get the error.
+// *OffsetError, or continues where ReaderOptions.Reset says and reports EventOffsetReset.
 func (r *Reader) Seek(tp TopicPartition, offset int64) error {
 	return r.SeekTo(tp, AtOffset(offset))
 }
@@ -298,15 +298,15 @@ func (r *Reader) behind(most int64) (n int64, err error) {
 
 // locateReset returns the offset at which the reader would continue after an error, or else that error.
 func (r *Reader) locateReset(view *Store, s *source, err error) (int64, error) {
-	to, resets := r.resetsTo(err)
+	to, resets := r.resetsTo(view, s, err)
 	if !resets {
 		return 0, err
 	}
 	return view.locate(s.TopicPartition, to, r.options.Isolation)
 }
 
-// resetsTo returns where the reader continues after an error, or false if the error ends it.
-func (r *Reader) resetsTo(err error) (Start, bool) {
+// resetsTo returns where the reader continues after an error of a source, or false if the error ends it.
+func (r *Reader) resetsTo(view *Store, s *source, err error) (Start, bool) {
 	if !errors.Is(err, ErrOffsetOutOfRange) {
 		return Start{}, false
 	}
@@ -318,6 +318,8 @@ func (r *Reader) resetsTo(err error) (Start, bool) {
 		return AtOffset(loss.from), true
 	case o.Reset == ResetLatest:
 		return Latest(), true
+	case o.Reset == ResetDefault && !view.isReplaced(s):
+		return Start{}, false
 	}
 	return Earliest(), true
 }
@@ -347,8 +349,11 @@ func (r *Reader) reset(s *source, err error) error {
 		r.adoptTopic(s)
 		return nil
 	}
-	to, resets := r.resetsTo(err)
+	to, resets := r.resetsTo(r.view(), s, err)
 	if !resets {
+		if e, found := errors.AsType[*log.OffsetError](err); found && r.options.Group != "" && r.options.Reset == ResetDefault {
+			err = &outsideError{e, s.TopicPartition}
+		}
 		return fmt.Errorf("read %s from offset %d: %w", s.TopicPartition, from, err)
 	}
 	r.adoptTopic(s)
@@ -365,6 +370,18 @@ func (r *Reader) reset(s *source, err error) error {
 	r.markDue(s)
 	return nil
 }
+
+// outsideError is the error for the position of a group that is outside of its partition.
+type outsideError struct {
+	*log.OffsetError
+	partition TopicPartition
+}
+
+func (e *outsideError) Error() string {
+	return e.OffsetError.Error() + "; to go on at another offset, call Seek, or set ReaderOptions.Reset"
+}
+
+func (e *outsideError) Unwrap() error { return e.OffsetError }
 
 // A position belongs to one topic. If that topic is deleted and created again, the same offset would skip the
 // first records of the new one. So the reader treats the position as out of range, whatever its value.

@@ -52,13 +52,13 @@ func TestProfileGuide(t *testing.T) {
 	build(t, filepath.Join(dir, "program"), main, profiles)
 }
 
-// TestPipelineGuide checks that the guide shows the code of the examples, in all blocks but its first and last.
+// TestPipelineGuide checks that the guide shows the code of the examples, in all blocks but the first and the loop.
 func TestPipelineGuide(t *testing.T) {
 	example, err := os.ReadFile("example_pipeline_test.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for nth := 1; nth <= 5; nth++ {
+	for _, nth := range []int{1, 2, 3, 4, 5, 7} {
 		if block := goBlock(t, pipelineGuide, nth); !strings.Contains(string(example), block) {
 			t.Errorf("example_pipeline_test.go lacks this code of %s:\n%s", pipelineGuide, block)
 		}

@@ -39,3 +39,24 @@ func TestReleases_Timers(t *testing.T) {
 		check(<-ended)
 	})
 }
+
+// TestReleases_PipelineKeepsOffsets uses the timers as a pipeline whose offsets have no mark, and which stays stopped.
+func TestReleases_PipelineKeepsOffsets(t *testing.T) {
+	eachStore(t, "*-timers-*", func(t *testing.T, dir string, o oncelog.Options) {
+		ctx := t.Context()
+		now := time.Date(2100, 1, 1, 0, 0, 0, 0, time.UTC)
+		o.Now = func() time.Time { return now }
+		o.OffsetsRetention = time.Minute
+		o.Manual = true
+		store := must(oncelog.Open(dir, o))
+		defer store.Close(ctx)
+		check(store.Groups().Commit(ctx, "other", []oncelog.OffsetCommit{oncelog.OffsetOf(oncelog.TopicPartition{Topic: "later"}, 1)}, oncelog.CommitOptions{}))
+		for range 5 {
+			now = now.Add(30 * time.Second)
+			must(store.Groups().Expire(ctx))
+		}
+		if groups := must(store.Groups().List(ctx)); len(groups) != 1 || groups[0].Name != "oncelog.timers.later" || groups[0].Offsets != 1 {
+			t.Errorf("the groups are %+v, want only that of the pipeline", groups)
+		}
+	})
+}

@@ -388,44 +388,25 @@ func TestRunPool_CloseEndsWaitingHandler(t *testing.T) {
 	})
 }
 
-// Without a logger of the store, the warnings of a pipeline and a pool go to the program's default logger.
+// Without a logger of the store, the warnings of a pool go to the program's default logger.
 func TestSkippedRecords_NoLogger(t *testing.T) {
 	log := &poolBed{t: t}
 	defer slog.SetDefault(slog.Default())
 	slog.SetDefault(slog.New(slog.NewTextHandler(log, nil)))
 	synctest.Test(t, func(t *testing.T) {
 		b := pipelineBed{newStore(t, 1, oncelog.Options{Direct: true}), t}
-		runBoth := func() {
-			check(b.runToEnd(oncelog.PipelineOptions{}, func(context.Context, *oncelog.Record, *oncelog.Output) error { return nil }))
+		runPool := func() {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
 			o := oncelog.PoolOptions{Queue: oncelog.QueueOptions{Group: "jobs", Topic: "t"}}
 			check(b.RunPool(ctx, o, func(context.Context, *oncelog.Delivery, *oncelog.Txn) error { return nil }))
 		}
 		mustAppend(t, b.Store, partition(0), "a")
-		runBoth()
+		runPool()
 		mustAppend(t, b.Store, partition(0), "deleted", "b")
 		must(must(b.Find(partition(0))).DeleteRecords(t.Context(), 2))
-		runBoth()
+		runPool()
 		check(b.Close(t.Context()))
 	})
-	log.wantLogged("group=g topic=t partition=0 from=1 to=2")
 	log.wantLogged("deleted or compacted before share group")
-}
-
-// Short calls keep the offsets of a worker that has had no input for longer than their retention.
-func TestRunPipeline_QuietWorkerKeepsOffsets(t *testing.T) {
-	clock := newClock(time.Now())
-	o := oncelog.Options{Now: clock.Now, OffsetsRetention: 24 * time.Hour}
-	withPipelineBed(t, o, 2, []string{"a"}, func(t *testing.T, b pipelineBed) {
-		for range 6 {
-			check(b.runToEnd(oncelog.PipelineOptions{Workers: 2}, copyRecord))
-			clock.add(6 * time.Hour)
-			must(b.Groups().Expire(t.Context()))
-		}
-		b.wantOutput("a")
-		if got := b.offset(1); got != 0 {
-			t.Errorf("the empty partition has the offset %d", got)
-		}
-	})
 }

@@ -467,6 +467,8 @@ func TestRunPipeline_InputIsTrimmedAndReplaced(t *testing.T) {
 		check(b.runToEnd(oncelog.PipelineOptions{}, copyRecord))
 		mustAppend(t, b.Store, partition(0), "deleted", "b")
 		must(must(b.Find(partition(0))).DeleteRecords(ctx, 2))
+		wantIs(t, b.runToEnd(oncelog.PipelineOptions{}, copyRecord), oncelog.ErrOffsetOutOfRange)
+		b.commit(0, 2)
 		check(b.runToEnd(oncelog.PipelineOptions{}, copyRecord))
 
 		mustAppend(t, b.Store, partition(0), "of the old topic")

@@ -8,7 +8,7 @@ import (
 )
 
 // There are ten records, and retention removed the first six. A group that had committed offset
-// 2 must continue like Kafka's consumers with auto.offset.reset.
+// 2 gets an error, or with Reset continues like Kafka's consumers with auto.offset.reset.
 func TestReader_CommittedOffsetRemoved(t *testing.T) {
 	for _, c := range []struct {
 		name  string
@@ -17,7 +17,7 @@ func TestReader_CommittedOffsetRemoved(t *testing.T) {
 		lag   int64
 		err   error
 	}{
-		{"default", oncelog.ReaderOptions{Group: "g"}, 6, 4, nil},
+		{"default", oncelog.ReaderOptions{Group: "g"}, -1, 0, oncelog.ErrOffsetOutOfRange},
 		{"earliest", oncelog.ReaderOptions{Group: "g", Reset: oncelog.ResetEarliest}, 6, 4, nil},
 		{"latest", oncelog.ReaderOptions{Group: "g", Reset: oncelog.ResetLatest}, -1, 0, nil},
 		{"none", oncelog.ReaderOptions{Group: "g", Reset: oncelog.ResetNone}, -1, 0, oncelog.ErrOffsetOutOfRange},
@@ -69,7 +69,7 @@ func TestReader_CommittedOffsetRemoved(t *testing.T) {
 	}
 }
 
-// Retention removes the next records of a reader. It must continue after them.
+// Retention removes the next records of a reader. It continues after them only with Seek.
 func TestReader_Overtaken(t *testing.T) {
 	s := newStore(t, 1, oncelog.Options{})
 	mustAppend(t, s, partition(0), "0")
@@ -90,6 +90,10 @@ func TestReader_Overtaken(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	_, err = r.Next(t.Context())
+	wantIs(t, err, oncelog.ErrOffsetOutOfRange)
+	wantMentions(t, err, "t-0", "Seek", "ReaderOptions.Reset")
+	check(r.SeekTo(partition(0), oncelog.Earliest()))
 	if record, err := r.Next(t.Context()); err != nil || string(record.Value) != "2" {
 		t.Errorf("got %v, %v", record, err)
 	}

@@ -782,7 +782,7 @@ func TestTimers_InputChanges(t *testing.T) {
 		b.send(b.in(time.Minute, "unread", ""), b.in(time.Minute, "d", ""))
 		check(b.DeleteRecords(ctx, []oncelog.Deletion{{Partition: laterTP, Below: 4}})[0].Err)
 		b.start()
-		wantLogged(t, b.logged(), "keep the input longer", "from=3 to=4")
+		wantLogged(t, b.logged(), "its input has lost records", "from=3 to=4")
 		b.restart()
 		b.pass(time.Minute)
 		b.wantDue("a", "b", "c", "d")
@@ -830,10 +830,9 @@ func TestTimers_IgnoreOffsetsOfGroup(t *testing.T) {
 	for name, accident := range map[string]func(*timerBed){
 		"back": reset(0), "forward": reset(2), "beyond": reset(100),
 		"deleted": func(b *timerBed) { check(b.Groups().Delete(b.t.Context(), timerGroup)) },
-		"expired": func(b *timerBed) { b.pass(time.Hour) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			withTimerBed(t, oncelog.Options{OffsetsRetention: time.Minute}, func(t *testing.T, b *timerBed) {
+			withTimerBed(t, oncelog.Options{}, func(t *testing.T, b *timerBed) {
 				offset := func() int64 {
 					return must(b.Groups().Fetch(t.Context(), nil, timerGroup, []oncelog.TopicPartition{laterTP}, false))[0].Offset
 				}

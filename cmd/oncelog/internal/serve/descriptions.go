@@ -143,7 +143,7 @@ var transactionProperties = []Description{
 }
 
 var groupProperties = []Description{
-	{"offsets.retention.minutes", "integer", "10080", "How long the committed offsets of a group without members are kept.", ""},
+	{"offsets.retention.minutes", "integer", "10080", "How long the committed offsets of a group without members are kept. Those of pipelines never expire.", ""},
 	{"group.initial.rebalance.delay.ms", "integer", "0", "How long the first members of an empty group wait for more members.", "Kafka's default is 3000."},
 	{"group.max.size", "integer", "", "Maximum number of members in a group.", ""},
 	{"group.min.session.timeout.ms", "integer", "6000", "Shortest session timeout that a member of a classic group may ask for.", ""},
