@@ -217,6 +217,74 @@ func TestGroupDescribe_LagOfPipeline(t *testing.T) {
 	s.column("group describe WHERE g", "offset", "lag", "0 6")
 }
 
+// The test runs the command that the error of the pipeline advises.
+func TestGroupReset_OvertakenPipeline(t *testing.T) {
+	sample.Slow(t)
+	t.Parallel()
+	for _, isServed := range []bool{false, true} {
+		s, ctx := newShop(t), t.Context()
+		const group = "-the shop"
+		var handled []string
+		var store *oncelog.Store
+		var b *broker.Broker
+		if isServed {
+			var err error
+			b, err = broker.Start(s.where, broker.Options{})
+			noError(t, err)
+			defer func() { noError(t, b.Close(context.Background())) }()
+			store = b.Store()
+		}
+		within := func(do func() error) (err error) {
+			if !isServed {
+				store, err = oncelog.Open(s.where, oncelog.Options{Direct: true})
+				noError(t, err)
+				defer func() { noError(t, store.Close(ctx)) }()
+			}
+			return do()
+		}
+		runPipeline := func() error {
+			o := oncelog.PipelineOptions{Group: group, Topic: "orders", MoreTopics: []string{"prices"}, StopAtEnd: true}
+			return store.RunPipeline(ctx, o, func(_ context.Context, r *oncelog.Record, _ *oncelog.Output) error {
+				handled = append(handled, string(r.Value))
+				return nil
+			})
+		}
+		err := within(func() error {
+			noError(t, runPipeline())
+			p, err := store.NewProducer(ctx, oncelog.ProducerOptions{})
+			noError(t, errors.Join(err, store.AddPartitions(ctx, "orders", 3)))
+			for index, below := range []int64{11, 9, 1} {
+				tp := oncelog.TopicPartition{Topic: "orders", Index: int32(index)}
+				for _, value := range []string{"first", "second"} {
+					_, err := p.SendTo(ctx, tp, oncelog.Message{Value: fmt.Append(nil, value, index)})
+					noError(t, errors.Join(err, p.Flush(ctx)))
+				}
+				noError(t, store.DeleteRecords(ctx, []oncelog.Deletion{{Partition: tp, Below: below}})[0].Err)
+			}
+			_, err = p.SendAndWait(ctx, "prices", oncelog.Message{Key: []byte("a")})
+			noError(t, err)
+			handled = nil
+			return runPipeline()
+		})
+		where := map[bool]string{false: s.where, true: "--server HOST:PORT"}[isServed]
+		if advice := "oncelog group reset --by 0 " + where + " -- '-the shop'"; err == nil || !strings.HasSuffix(err.Error(), advice) {
+			t.Fatalf("the pipeline returns %v, want the advice %s", err, advice)
+		}
+		if isServed {
+			s.where = "--server=" + b.Addr()
+		}
+		s.want(0, "", "group reset --by 0 WHERE --", group)
+		if out := s.want(0, `keeps the tombstones of topic "prices"`, "group describe WHERE --", group); strings.Count(out, "oncelog-pipeline") != 4 {
+			t.Errorf("not every offset has kept its mark:\n%s", out)
+		}
+		noError(t, within(runPipeline))
+		slices.Sort(handled)
+		if want := []string{"", "first1", "second0", "second1", "second2"}; !slices.Equal(handled, want) {
+			t.Errorf("the pipeline has handled %q, want %q", handled, want)
+		}
+	}
+}
+
 func TestGroupReset_OwnOutput(t *testing.T) {
 	sample.Slow(t)
 	t.Parallel()

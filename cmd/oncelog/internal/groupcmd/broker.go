@@ -164,3 +164,15 @@ func (s broker) describe(ctx context.Context, name string, isolation log.Isolati
 	}
 	return g, all, err
 }
+
+func (s broker) mayBeCompacted(ctx context.Context, name string) bool {
+	described, _ := s.Admin.DescribeTopicConfigs(ctx, name) // The user may lack that right.
+	for _, t := range described {
+		for _, c := range t.Configs {
+			if c.Key == "cleanup.policy" {
+				return strings.Contains(c.MaybeValue(), "compact")
+			}
+		}
+	}
+	return true
+}

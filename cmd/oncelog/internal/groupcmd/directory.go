@@ -93,6 +93,12 @@ func (d directories) describe(ctx context.Context, name string, isolation log.Is
 	return storedGroup(&g.Group), all, nil
 }
 
+func (d directories) mayBeCompacted(_ context.Context, name string) bool {
+	return slices.ContainsFunc(d.Store.Topics(), func(t oncelog.TopicInfo) bool {
+		return t.Name == name && t.Config.Cleanup&oncelog.CleanupCompact != 0
+	})
+}
+
 // partitionsOf returns the partitions with a committed or pending offset, in order.
 func partitionsOf(g *oncelog.GroupDescription) (all []topic.Partition) {
 	for i := range g.Committed {

@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/offline"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/source"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/store/offsets"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -34,6 +35,8 @@ type backend interface {
 	list(ctx context.Context, needsLag bool) ([]group, error)
 	// describe returns a group and its offsets, with the lag of a consumer at an isolation level.
 	describe(ctx context.Context, name string, isolation log.Isolation) (*group, []offset, error)
+	// mayBeCompacted reports whether a topic is compacted, or its configuration cannot be read.
+	mayBeCompacted(ctx context.Context, topic string) bool
 }
 
 // run is one run of list or describe.
@@ -102,6 +105,23 @@ func newDescribeCommand() *cobra.Command {
 		for i := range g.progress {
 			r.showProgress(&g.progress[i])
 		}
+		r.noteHeldTombstones(ctx, offsets)
 		return err
 	})
+}
+
+// noteHeldTombstones names the compacted topics in which a pipeline is behind, because deleted keys stay there.
+func (r *run) noteHeldTombstones(ctx context.Context, all []offset) {
+	noted := ""
+	for _, c := range all {
+		isBehind := c.Metadata == offsets.PipelineMark && c.Known && c.Offset < c.End
+		if !isBehind || c.Partition.Topic == noted {
+			continue
+		}
+		noted = c.Partition.Topic
+		if r.backend().mayBeCompacted(ctx, noted) {
+			r.Note("the cleaner keeps the tombstones of topic %q, with their keys, until this pipeline has read them; "+
+				"if it is gone for good, delete the group", noted)
+		}
+	}
 }

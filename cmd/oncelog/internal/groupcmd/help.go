@@ -74,6 +74,9 @@ stable offset, the log end, the lag, and the leader epoch, time and metadata of
 the commit. Offsets that are pending in ongoing transactions appear below the
 row, with their producer id and, if it is known, their transactional id.
 
+Offsets with the metadata oncelog-pipeline are those of a Go program's pipeline.
+They never expire, and the cleaner keeps the tombstones after them.
+
 Lag is the number of records that a consumer has yet to read, whereas Kafka
 shows a difference of offsets. Control records are not counted. With --isolation
 read_committed, neither are aborted records and records after the last stable
@@ -125,6 +128,7 @@ DIR is the log directory of a stopped broker that is not part of a cluster.
 
 --by moves from the group's offset in each partition:
   -10, 10               back or forward by this many offsets
+  0                     only the offsets that are outside of their partitions
   -1h                   back to the first record that is at most one hour older
                         than the last record before the group's offset
   1h                    forward to the first record that is at least one hour
@@ -141,8 +145,8 @@ file, which has one of these forms:
     'group reset', such as that of a dry run
 
 --undo takes the output of a reset of the same group, and restores its old
-offsets, but not their metadata. Both flags read tables and JSON, and delete the
-group's offset where the file has - or null.
+offsets. Both flags read tables and JSON, and delete the group's offset where
+the file has - or null. No reset keeps metadata, except the mark of a pipeline.
 
 In a share group, a reset sets the start offsets. All records from there on are
 delivered again, including accepted ones, and their delivery counts start over.

@@ -18,6 +18,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/grouplag"
+	"github.com/oncelog/oncelog/internal/store/offsets"
 	"github.com/oncelog/oncelog/internal/store/scan"
 )
 
@@ -28,6 +29,7 @@ type positions = map[topic.Partition]int64
 type move struct {
 	topic.Partition
 	from, to int64
+	metadata string // of the new offset
 	remote.Extent
 }
 
@@ -36,6 +38,8 @@ type standing struct {
 	members int       // that are active
 	offsets positions // committed offsets, or the start offsets of a share group
 	share   bool
+	// isPipeline is set if a pipeline has committed offsets. The new ones get its mark too, or they could expire before it runs.
+	isPipeline bool
 }
 
 // editor reads and changes the offsets of groups, on a broker or in a directory.
@@ -210,6 +214,9 @@ func (r *reset) run(ctx context.Context, args []string) error {
 	}
 	var commits, removals []move
 	for _, m := range moves {
+		if g.isPipeline {
+			m.metadata = offsets.PipelineMark
+		}
 		switch {
 		case m.to != grouplag.NoOffset:
 			commits = append(commits, m)

@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/remote"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/store/offsets"
 	"github.com/oncelog/oncelog/internal/store/scan"
 )
 
@@ -45,7 +46,9 @@ func (e *brokerEditor) committed(ctx context.Context, name string) (standing, er
 	if err = cmp.Or(err, fetched.Error()); err != nil {
 		return standing{}, fmt.Errorf("offsets of group %q: %w", name, err)
 	}
-	return standing{members: len(g.members), offsets: positionsOf(fetched)}, nil
+	s := standing{members: len(g.members), offsets: positionsOf(fetched)}
+	fetched.Each(func(o kadm.OffsetResponse) { s.isPipeline = s.isPipeline || o.Metadata == offsets.PipelineMark })
+	return s, nil
 }
 
 func positionsOf(fetched kadm.OffsetResponses) positions {
@@ -161,7 +164,7 @@ func (e *brokerEditor) write(ctx context.Context, group string, commits, removal
 func (e *brokerEditor) commit(ctx context.Context, group string, moves []move) (kadm.OffsetResponses, error) {
 	var offsets kadm.Offsets
 	for _, m := range moves {
-		offsets.AddOffset(m.Topic, m.Index, m.to, -1)
+		offsets.Add(kadm.Offset{Topic: m.Topic, Partition: m.Index, At: m.to, LeaderEpoch: -1, Metadata: m.metadata})
 	}
 	answers, err := e.Admin.CommitOffsets(ctx, group, offsets)
 	refused := answers.Error()

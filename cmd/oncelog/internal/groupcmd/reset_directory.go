@@ -10,6 +10,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/source"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/store/offsets"
 	"github.com/oncelog/oncelog/internal/store/scan"
 	"github.com/oncelog/oncelog/log"
 )
@@ -34,7 +35,8 @@ func (d directories) committed(ctx context.Context, name string) (standing, erro
 	if g.Group.Members > 0 {
 		d.Note("group %q had members when its broker stopped: any that still run will overwrite its offsets", name)
 	}
-	return standing{offsets: committedIn(&g)}, nil
+	isMarked := func(c oncelog.OffsetCommitted) bool { return c.Metadata == offsets.PipelineMark }
+	return standing{offsets: committedIn(&g), isPipeline: slices.ContainsFunc(g.Committed, isMarked)}, nil
 }
 
 func (d directories) partitions(_ context.Context, topics []string, only []int32) (all []topic.Partition, err error) {
@@ -148,7 +150,7 @@ func (d directories) write(ctx context.Context, group string, commits, removals 
 func commitTo(ctx context.Context, s *oncelog.Store, group string, moves []move, done func(*move)) error {
 	offsets := make([]oncelog.OffsetCommit, len(moves))
 	for i, m := range moves {
-		offsets[i] = oncelog.OffsetCommit{Partition: m.Partition, Offset: m.to, LeaderEpoch: -1}
+		offsets[i] = oncelog.OffsetCommit{Partition: m.Partition, Offset: m.to, LeaderEpoch: -1, Metadata: m.metadata}
 	}
 	err := s.Groups().Commit(ctx, group, offsets, oncelog.CommitOptions{})
 	if half := len(moves) / 2; half > 0 && errors.Is(err, oncelog.ErrBatchTooLarge) {
