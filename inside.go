@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"sync/atomic"
 
+	"github.com/oncelog/oncelog/internal/basics/clock"
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/quorum"
 	"github.com/oncelog/oncelog/internal/share"
@@ -21,6 +22,7 @@ type storeInside struct{ s *Store }
 type storeAccess = owner.Access[storeInside]
 
 func (in storeInside) Catalog() *catalog.Catalog  { return in.s.catalog }
+func (in storeInside) Clock() *clock.Clock        { return in.s.clock }
 func (in storeInside) Offsets() *offsets.Store    { return in.s.groups.offsets }
 func (in storeInside) Shares() *share.Coordinator { return in.s.shares }
 

@@ -122,7 +122,7 @@ func (b *Broker) lead(ctx context.Context, store *oncelog.Store) (*role, error) 
 	}
 	r.recordSafeguards(ctx, len(r.users.Names()) > 0)
 	for _, o := range r.options.Timers { // No client may create an input first. runTimers tries again, and logs the error.
-		_ = r.createTimerInput(ctx, o.Topic)
+		_ = r.prepareTimerInput(ctx, o.Topic)
 	}
 	r.declare(ctx)
 	r.idsFullAt = store.Transactions().MemoryBytes() + b.options.storedMax()

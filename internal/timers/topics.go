@@ -147,7 +147,7 @@ func (t *Timers) sendLetter(from string, offset int64, reason error, size int, r
 	origin := topic.Partition{Topic: from}
 	finish := func(m Message, why string) (Message, bool) {
 		m.Headers = slices.DeleteFunc(m.Headers, share.IsLetterHeader) // of an earlier letter that was sent again
-		m.Headers = append(m.Headers, share.LetterHeaders(origin, offset, t.Group(), 1, why)...)
+		m.Headers = append(m.Headers, share.LetterHeaders(origin, offset, Group(t.Topic), 1, why)...)
 		if m.Key == nil && c.Compact {
 			m.Key = fmt.Appendf(nil, "%s@%d", origin, offset)
 		}
