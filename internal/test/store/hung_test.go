@@ -104,8 +104,8 @@ func newHungBed(t *testing.T) *hungBed {
 	b.heir = must(b.store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "prepared", TwoPhase: true}))
 	must(b.producer.SendTo(ctx, b.at, oncelog.Message{Value: []byte("4")}))
 	check(b.producer.Flush(ctx))
-	b.reader = must(b.store.NewReader(oncelog.ReaderOptions{Topic: "a", Group: "g"}))
-	b.queue = must(b.store.NewQueue(ctx, oncelog.QueueOptions{Group: "q", Topic: "a"}))
+	b.reader = must(b.store.NewReader(oncelog.ReaderOptions{Topic: "a", Group: "g", Isolation: oncelog.ReadUncommitted}))
+	b.queue = must(b.store.NewQueue(ctx, oncelog.QueueOptions{Group: "q", Topic: "a", Isolation: oncelog.ReadUncommitted}))
 	b.held = must(b.queue.Poll(ctx, 100))
 	check(errors.Join(b.transaction.Accept(ctx, b.held[0]), b.twoPhase.Accept(ctx, b.held[1])))
 	b.next = b.log.Frontiers().LogEnd
