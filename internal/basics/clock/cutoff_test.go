@@ -201,7 +201,7 @@ func TestCutoff_MoreBootsThanSpans(t *testing.T) {
 	}
 }
 
-// One nanosecond means "at once", as for delete.retention.ms=0.
+// One nanosecond is how a program says "at once".
 func TestCutoff_TinyAgeAfterSetBack(t *testing.T) {
 	now := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
 	c := New(func() time.Time { return now })
