@@ -9,9 +9,10 @@ import (
 
 // valueVersionFor returns the version for new values in a partition whose newest value has
 // the version newest (0: it has none). This is the version that the topic has already, so
-// that the release of Kafka which wrote it can read the new ones.
+// that the release of Kafka which wrote it can read the new ones. An older version than OffsetVersionEpoch
+// cannot be written, and says nothing: each offset with a time to expire has one.
 func (s *Store) valueVersionFor(newest int16) int16 {
-	if newest > 0 {
+	if newest >= grouprecord.OffsetVersionEpoch {
 		return newest
 	}
 	if v := s.version.Load(); v > 0 {

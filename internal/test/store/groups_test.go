@@ -388,3 +388,17 @@ func TestGroups_InvalidGroupInTransaction(t *testing.T) {
 		t.Errorf("got %+v, %v, want no transaction", d, err)
 	}
 }
+
+// An offset with a time of its own has an old version, which the next offsets of its partition must not take.
+func TestGroups_CommitAfterOffsetWithExpiry(t *testing.T) {
+	ctx, s := t.Context(), newStore(t, 1, oncelog.Options{})
+	first := oncelog.OffsetOf(partition(0), 1)
+	first.ExpireMs = time.Now().Add(time.Hour).UnixMilli()
+	for _, c := range []oncelog.OffsetCommit{first, {Partition: partition(0), Offset: 2, LeaderEpoch: 7}} {
+		succeed(t, s.Groups().Commit(ctx, "g", []oncelog.OffsetCommit{c}, oncelog.CommitOptions{}))
+		got, err := s.Groups().FetchAll(ctx, nil, "g", false)
+		if err != nil || got[0].Offset != c.Offset || got[0].LeaderEpoch != c.LeaderEpoch {
+			t.Fatalf("after the commit of %+v, the group has %+v, %v", c, got, err)
+		}
+	}
+}
