@@ -158,7 +158,10 @@ func (o *ReaderOptions) validate() error {
 }
 
 // Record is a record of a partition. Those of Reader.Poll, Store.ReadTopic and a pipeline belong to the caller, unless
-// ReuseRecords is set. The other methods of a Reader lend their record: with its key, value and headers, it is valid only
+// ReuseRecords is set. Small ones share their memory with their neighbours, so Clone those of which you keep only a few
+// for a long time.
+//
+// The other methods of a Reader lend their record: with its key, value and headers, it is valid only
 // until the reader reads again, seeks or is closed. Clone copies it.
 //
 // Under the race detector, the key and value of a lent record are overwritten as soon as that is allowed, so that even a

@@ -16,8 +16,8 @@ type recordCopies struct {
 
 // Limits of a row, all of which the caller keeps alive with one of its records.
 const (
-	rowRecordsMax = 64
-	rowBytesMax   = 4 * ownedBlockBytesMax
+	rowRecordsMax = 32
+	rowBytesMax   = 2 * ownedBlockBytesMax
 )
 
 // next returns a copy of a record.
