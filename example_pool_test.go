@@ -62,32 +62,16 @@ func pool(ctx context.Context, store *oncelog.Store) error {
 
 // resend makes new orders of the dead letters that it has not sent before.
 func resend(ctx context.Context, store *oncelog.Store) error {
-	letters, err := store.NewReader(oncelog.ReaderOptions{Topic: "orders.failed", Group: "resend"})
-	if errors.Is(err, oncelog.ErrUnknownPartition) {
+	if _, exists := store.TopicConfig("orders.failed"); !exists {
 		return nil // No order has failed yet.
-	} else if err != nil {
-		return err
 	}
-	defer letters.Close()
 	// A large order may fit into its topic only if it is compressed.
-	producer, err := store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "resend", Compression: batch.CodecZstd})
-	if err != nil {
-		return err
-	}
-	defer producer.Close(ctx)
-	return producer.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error {
-		err := letters.Scan(ctx, func(letter *oncelog.Record) error {
-			headers := slices.DeleteFunc(letter.Headers.Append(nil), func(h batch.RecordHeader) bool {
-				return strings.HasPrefix(h.Key, "__dlq.errors.")
-			})
-			order := oncelog.Message{Key: letter.Key, Value: letter.Value, Headers: headers}
-			_, err := tx.Send(ctx, "orders", order)
-			return err
+	o := oncelog.PipelineOptions{Group: "resend", Topic: "orders.failed", StopAtEnd: true, Compression: batch.CodecZstd}
+	return store.RunPipeline(ctx, o, func(_ context.Context, letter *oncelog.Record, out *oncelog.Output) error {
+		headers := slices.DeleteFunc(letter.Headers.Append(nil), func(h batch.RecordHeader) bool {
+			return strings.HasPrefix(h.Key, "__dlq.errors.")
 		})
-		if err != nil {
-			return err
-		}
-		return tx.SendOffsets(ctx, "resend", letters.Offsets()...)
+		return out.Send("orders", oncelog.Message{Key: letter.Key, Value: letter.Value, Headers: headers})
 	})
 }
 
