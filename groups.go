@@ -132,6 +132,9 @@ func (g *Groups) commitPositions(ctx context.Context, c TransactionalCommit, t *
 	if err := offsets.CheckPositions(c.Offsets); err != nil {
 		return err
 	}
+	if t != nil && g.offsets.KeepsSent() {
+		c.Offsets = offsets.WithSentMark(c.Offsets)
+	}
 	_, err := g.commitTransactional(ctx, c, t)
 	return err
 }

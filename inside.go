@@ -151,6 +151,9 @@ func (h *nodeStores) Promote(ctx context.Context, term int32, q quorum.Quorum) (
 		m.Depose(err)
 		return nil, err
 	}
+	if f.groups.offsets.KeepsSent() { // The program may commit before its broker has the new store.
+		s.groups.offsets.KeepSent()
+	}
 	h.leader.Store(s)
 	m.Serve()
 	return s, nil

@@ -116,7 +116,7 @@ type Options struct {
 	// OffsetsRetention is the time after which the committed offsets of a group are removed, if the
 	// group is no pipeline's, and has no members and no open Reader. The group then processes its records again. By default
 	// offsets are kept until Groups.Delete, Groups.DeleteOffsets or DeleteTopic removes them. If package
-	// broker opens the store, the default is 7 days, as in Kafka.
+	// broker opens the store, the default is 7 days, as in Kafka, except for the offsets of Txn.SendOffsets.
 	OffsetsRetention time.Duration
 	// ProducersMax limits the number of producers whose state a partition keeps. Those that have
 	// been idle longest are removed first. By default there is no limit.

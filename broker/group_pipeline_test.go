@@ -2,8 +2,12 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -103,4 +107,33 @@ func TestCluster_GroupWithRunningPipeline(t *testing.T) {
 		err := stop()
 		c.that(err == nil, "the pipeline has returned %v", err)
 	})
+}
+
+// The default retention of offsets is for Kafka's clients. One that is set applies to a program's transactions too.
+func TestSendOffsets_OutlastDefaultRetention(t *testing.T) {
+	for retention, want := range map[time.Duration]string{0: "loop", 7 * 24 * time.Hour: ""} {
+		var ahead atomic.Int64
+		now := func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+		b, err := Start("", Options{Declared: []DeclaredTopic{{Name: "t"}}, Store: oncelog.Options{OffsetsRetention: retention, Now: now}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer b.Close(t.Context())
+		ctx, s := t.Context(), b.Store()
+		start := oncelog.OffsetOf(oncelog.TopicPartition{Topic: "t"}, 0)
+		err = errors.Join(s.Groups().Commit(ctx, "plain", []oncelog.OffsetCommit{start}, oncelog.CommitOptions{}),
+			s.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error { return tx.SendOffsets(ctx, "loop", start) }))
+		for day := 0; day < 12 && err == nil; day++ { // Each jump counts for a tenth of the retention.
+			ahead.Add(int64(24 * time.Hour))
+			_, err = s.Groups().Expire(ctx)
+		}
+		groups, listErr := s.Groups().List(ctx)
+		var names []string
+		for _, g := range groups {
+			names = append(names, g.Name)
+		}
+		if err := errors.Join(err, listErr); err != nil || strings.Join(names, " ") != want {
+			t.Errorf("with the retention %v, the groups are %q, want %q: %v", retention, names, want, err)
+		}
+	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/groups"
 	"github.com/oncelog/oncelog/broker/internal/memory"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/cluster/node"
 )
 
@@ -92,6 +93,9 @@ func (b *Broker) newRole(store *oncelog.Store, policy AccessOptions) (r *role, e
 	}
 	if r.acls, err = auth.LoadAuthorizer(store, auth.Policy(policy)); err != nil {
 		return nil, err
+	}
+	if b.options.Store.OffsetsRetention == 0 {
+		owner.Inside(store).Offsets().KeepSent()
 	}
 	if err := r.enforceFound(); err != nil {
 		return nil, err

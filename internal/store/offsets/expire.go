@@ -32,7 +32,7 @@ type ExpireOptions struct {
 // its last member. If the machine lacked the time then, the age counts from the first call after the time has come.
 func (s *Store) Expire(ctx context.Context, o ExpireOptions) (n int, err error) {
 	never := clock.At(math.MinInt64)
-	e := expiry{ExpireOptions: o, now: s.o.Now().UnixMilli(), old: never, half: never, emptied: s.o.Cutoff(emptyAgeMax), cutoff: s.o.Cutoff}
+	e := expiry{ExpireOptions: o, keepsSent: s.KeepsSent(), now: s.o.Now().UnixMilli(), old: never, half: never, emptied: s.o.Cutoff(emptyAgeMax), cutoff: s.o.Cutoff}
 	if retention := s.Retention(); retention > 0 {
 		e.old = s.o.Cutoff(retention)
 		e.half = s.o.Cutoff(retention / 2)
@@ -68,7 +68,7 @@ func (s *Store) FindOutlived(ctx context.Context) (group string, found bool) {
 		return "", false
 	}
 	cutoff := func(age time.Duration) clock.Cutoff { return clock.At(s.o.Now().Add(-age).UnixMilli()) }
-	e := expiry{old: cutoff(s.Retention()), cutoff: cutoff}
+	e := expiry{keepsSent: true, old: cutoff(s.Retention()), cutoff: cutoff}
 	for p := range s.present() {
 		names, err := s.names(ctx, p, func(g *groupState) bool { return g.any(e.expired) })
 		if err == nil && len(names) > 0 {
@@ -85,7 +85,8 @@ const emptyAgeMax = 10 * time.Minute
 // expiry is the rule by which offsets expire. It has no side effects.
 type expiry struct {
 	ExpireOptions
-	now int64 // ms
+	keepsSent bool
+	now       int64 // ms
 	// The cutoffs for the retention, for half of it, and for emptyAgeMax.
 	old, half, emptied clock.Cutoff
 	cutoff             func(time.Duration) clock.Cutoff
@@ -94,6 +95,11 @@ type expiry struct {
 // concerns reports whether something of a group may expire.
 func (x *expiry) concerns(g *groupState) bool {
 	return g.any(func(e *entry) bool { return x.expired(e) || x.ages(e) }) || x.empty(g) || x.hasStrayState(g)
+}
+
+// isExempt reports whether an offset has a mark that keeps it from expiring.
+func (x *expiry) isExempt(e *entry) bool {
+	return e.isOfPipeline() || (x.keepsSent && e.committed.metadata == sentMark)
 }
 
 // kept reports whether a group still reads a topic.
@@ -115,7 +121,7 @@ func (x *expiry) reads(g *groupState, topic string) bool {
 // for an offset that has its own time to expire, or never expires.
 func (x *expiry) ages(e *entry) bool {
 	v := &e.committed
-	if !e.isCommitted() || e.pending != nil || v.expireMs >= 0 || e.isOfPipeline() {
+	if !e.isCommitted() || e.pending != nil || v.expireMs >= 0 || x.isExempt(e) {
 		return false
 	}
 	return x.renews(x.old, v.commitMs) || (x.half.IsOld(v.commitMs) && x.reads(e.topic.group, e.topic.name))
@@ -136,7 +142,7 @@ func (x *expiry) hasStrayState(g *groupState) bool {
 // expired reports whether an offset is too old.
 func (x *expiry) expired(e *entry) bool {
 	g, v := e.topic.group, &e.committed
-	if !e.isCommitted() || e.pending != nil || e.isOfPipeline() || x.kept(g, e.topic.name) {
+	if !e.isCommitted() || e.pending != nil || x.isExempt(e) || x.kept(g, e.topic.name) {
 		return false
 	}
 	if v.expireMs >= 0 {

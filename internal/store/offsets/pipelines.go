@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 
 	"github.com/oncelog/oncelog/internal/partition/topic"
 )
@@ -17,7 +18,7 @@ const PipelineMark = "oncelog-pipeline"
 
 func (e *entry) isOfPipeline() bool { return e.isCommitted() && e.committed.metadata == PipelineMark }
 
-// FirstUnread returns the lowest offset that a pipeline has committed in a partition, or math.MaxInt64 if none has.
+// FirstUnread returns the lowest offset that a pipeline has committed in a partition, or math.MaxInt64 if none reads it.
 func (s *Store) FirstUnread(ctx context.Context, tp topic.Partition) (int64, error) {
 	first := int64(math.MaxInt64)
 	for p := range s.present() {
@@ -25,13 +26,25 @@ func (s *Store) FirstUnread(ctx context.Context, tp topic.Partition) (int64, err
 			return 0, err
 		}
 		for g := range p.table.pipelines {
-			if e := g.entry(tp.Topic, tp.Index); e != nil && e.isOfPipeline() {
-				first = min(first, e.committed.offset)
-			}
+			first = min(first, g.firstUnread(tp))
 		}
 		p.mu.Unlock()
 	}
 	return first, nil
+}
+
+// firstUnread is FirstUnread for one group.
+func (g *groupState) firstUnread(tp topic.Partition) int64 {
+	t := g.topic(tp.Topic)
+	e := g.entry(tp.Topic, tp.Index)
+	hasOffset := e != nil && e.isCommitted()
+	switch {
+	case hasOffset && e.isOfPipeline():
+		return e.committed.offset
+	case !hasOffset && t != nil && slices.ContainsFunc(t.entries, (*entry).isOfPipeline):
+		return 0 // The partition was added later. Its tombstones may delete keys that the pipeline has read in another one.
+	}
+	return math.MaxInt64
 }
 
 // MarkPipelines adds PipelineMark to the offsets of some groups, unless they have other metadata, or Kafka's consumers
@@ -75,4 +88,29 @@ func (s *Store) markPipeline(ctx context.Context, name string) (isDone bool, err
 		}
 	})
 	return err == nil && !isBusy, err
+}
+
+// sentMark is the metadata of the offsets that a program has sent in a transaction while KeepSent was in effect.
+const sentMark = "oncelog-transaction"
+
+// KeepSent exempts the offsets of WithSentMark from the retention. A broker calls it if the retention is only its default,
+// which is meant for Kafka's clients. A program that runs a pipeline by hand would repeat its input after a pause.
+func (s *Store) KeepSent() { s.keepsSent.Store(true) }
+
+// KeepsSent reports whether KeepSent was called.
+func (s *Store) KeepsSent() bool { return s.keepsSent.Load() }
+
+// WithSentMark returns the commits with a mark for KeepSent in those that have no metadata. It does not change its argument.
+func WithSentMark(commits []Commit) []Commit {
+	isBare := func(c Commit) bool { return c.Metadata == "" && c.ExpireMs == 0 }
+	if !slices.ContainsFunc(commits, isBare) {
+		return commits
+	}
+	marked := slices.Clone(commits)
+	for i := range marked {
+		if isBare(marked[i]) {
+			marked[i].Metadata = sentMark
+		}
+	}
+	return marked
 }

@@ -82,7 +82,8 @@ type Store struct {
 	mu         sync.Mutex                   // leaf: adding partitions
 	partitions atomic.Pointer[[]*partition] // by index; replaced under mu
 
-	keptFor atomic.Int64 // see KeepAtLeast
+	keptFor   atomic.Int64 // see KeepAtLeast
+	keepsSent atomic.Bool  // see KeepSent
 
 	version atomic.Int32 // of values in partitions that have none; 0: not determined yet
 }

@@ -139,3 +139,26 @@ func TestRunPipeline_CommitsBeforeItEndsOvertaken(t *testing.T) {
 		b.wantOutput("a", "b")
 	})
 }
+
+// The key moves to a partition that is added while the pipeline is stopped, and is deleted there.
+func TestRunPipeline_TombstonesWaitInAddedPartition(t *testing.T) {
+	withPipelineBed(t, oncelog.Options{}, 1, nil, func(t *testing.T, b pipelineBed) {
+		ctx := t.Context()
+		check(b.ChangeTopic(ctx, "t", func(c *oncelog.TopicConfig) error {
+			c.Cleanup, c.TombstoneAge = oncelog.CleanupCompact, time.Minute
+			return nil
+		}))
+		p := newProducer(t, b.Store, oncelog.ProducerOptions{})
+		must(p.SendAndWait(ctx, "t", message("key", "value")))
+		check(b.runToEnd(oncelog.PipelineOptions{}, copyRecord))
+		check(b.AddPartitions(ctx, "t", 2))
+		must(p.SendTo(ctx, partition(1), oncelog.Message{Key: []byte("key")}))
+		check(p.Flush(ctx))
+		for range 2 {
+			time.Sleep(2 * time.Minute)
+			must(b.Compact(ctx, partition(1), oncelog.CompactOptions{Active: true}))
+		}
+		check(b.runToEnd(oncelog.PipelineOptions{}, copyRecord))
+		b.wantOutput("value", "")
+	})
+}
