@@ -137,7 +137,7 @@ func (o *Options) checkContents(c catalog.Contents, dir string) error {
 		problems = append(problems, "the store is protected by ACLs, and without authorizer.class.name every client could do everything: "+
 			"start with your file of properties; if the change is meant, set super.users="+anonymous+" (in Go, Access.SuperUsers)")
 	} else if kept.Authenticates && !o.authenticates() && !o.Access.denies() {
-		problems = append(problems, "the store's clients have had to authenticate, and the default listener would admit every client: "+
+		problems = append(problems, "the store has users or has required its clients to authenticate, and the listeners would admit every client: "+
 			"start with your file of properties; if the change is meant, set super.users="+anonymous+" (in Go, Access.SuperUsers), "+
 			"or begin the listener's address with PLAINTEXT://")
 	}

@@ -121,7 +121,7 @@ func (r *run) noteHeldTombstones(ctx context.Context, all []offset) {
 		noted = c.Partition.Topic
 		if r.backend().mayBeCompacted(ctx, noted) {
 			r.Note("the cleaner keeps the tombstones of topic %q, with their keys, until this pipeline has read them; "+
-				"if it is gone for good, delete the group", noted)
+				"if it is gone for good, delete the group through a broker, or with Groups.Delete", noted)
 		}
 	}
 }
