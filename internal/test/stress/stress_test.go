@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/units"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -223,6 +224,7 @@ func (r *run) open(maintenance time.Duration) *oncelog.Store {
 // runStore opens the store, runs all operations, and closes it during them.
 func (r *run) runStore(d time.Duration) {
 	r.slow.Store(int64([]time.Duration{0, time.Millisecond, 6 * time.Millisecond}[rand.IntN(3)]))
+	units.Trust() // No program would mean an interval that is this short.
 	store := r.open(20 * time.Microsecond)
 	if store == nil {
 		return
