@@ -426,7 +426,7 @@ func TestTierRead_DeletedDuringDownload(t *testing.T) {
 				t.Error(err)
 			}
 		}()
-		if got, err := readValues(t.Context(), k.Store, oncelog.ReaderOptions{Group: "g"}); err != nil || !slices.Equal(got, k.want(oncelog.ReadUncommitted)[2:]) {
+		if got, err := readValues(t.Context(), k.Store, oncelog.ReaderOptions{Reset: oncelog.ResetEarliest, Isolation: oncelog.ReadUncommitted}); err != nil || !slices.Equal(got, k.want(oncelog.ReadUncommitted)[2:]) {
 			t.Errorf("got %q, %v", got, err)
 		}
 	})
