@@ -23,21 +23,26 @@ const startCommitMax = 1000
 // moved. The group is then complete for tools, and a partition without an offset must have been added later. Such a
 // partition begins at 0, so that the first read notices deleted records.
 func (p *pipeline) commitStart() error {
-	committed, err := p.store.groups.FetchAll(p.working, nil, p.o.Group, false)
+	partitions := 0
+	for _, w := range p.workers {
+		partitions += len(w.reader.sources)
+	}
+	committed, err := p.store.groups.FetchAll(p.working, make([]OffsetCommitted, 0, partitions), p.o.Group, false)
 	if err != nil {
 		return fmt.Errorf("read the offsets: %w", err)
 	}
-	hasBegun, hasOffset := map[string]bool{}, map[TopicPartition]bool{}
+	hasBegun := map[string]bool{}
 	for _, c := range committed {
-		hasOffset[c.Partition] = true
 		if c.Metadata == offsets.PipelineMark {
 			hasBegun[c.Partition.Topic] = true
 		}
 	}
-	var start []OffsetCommit
+	byPartition := func(c OffsetCommitted, tp TopicPartition) int { return c.Partition.Compare(tp) }
+	start := make([]OffsetCommit, 0, partitions)
 	for _, w := range p.workers {
 		for _, s := range w.reader.sources {
-			if hasBegun[s.Topic] && !hasOffset[s.TopicPartition] {
+			_, hasOffset := slices.BinarySearchFunc(committed, s.TopicPartition, byPartition)
+			if hasBegun[s.Topic] && !hasOffset {
 				w.reader.moveTo(s, 0)
 			}
 			start = append(start, p.offsetOf(s))
