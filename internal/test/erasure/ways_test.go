@@ -79,6 +79,11 @@ var ways = []way{
 
 	{name: "newer value", topic: compactedSoon, remove: func(r *run) { r.put(events, record{"key", "newer"}) }},
 	{name: "tombstone", topic: compactedSoon, remove: func(r *run) { r.put(events, record{key: "key"}) }},
+	{name: "tombstone behind a stopped pipeline", topic: compactedSoon, remove: func(r *run) {
+		o := oncelog.PipelineOptions{Group: "stopped", Topic: events.Topic, StopAtEnd: true}
+		r.must(r.leader().RunPipeline(r.ctx, o, func(context.Context, *oncelog.Record, *oncelog.Output) error { return nil }))
+		r.put(events, record{key: "key"})
+	}},
 	{
 		name:  "key of a tombstone",
 		topic: compactedSoon,
