@@ -50,6 +50,7 @@ type classicMember struct {
 	place                *list.Element // in the order of joining
 
 	isNew  bool  // its first JoinGroup is parked
+	isBare bool  // its record was too large for its subscription, and it has not joined since
 	synced bool  // it sent a SyncGroup in this generation
 	join   *Join // parked
 	sync   *Sync // parked

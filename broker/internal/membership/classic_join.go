@@ -165,6 +165,7 @@ func (g *Group) park(m *classicMember, e *Join) {
 		m.join, e.ProtocolType = e, g.classic.protocolType // the same text, kept once
 		m.clientID, m.clientHost = e.ClientID, e.ClientHost
 		m.session, m.rebalance, m.protocols = e.Session, e.Rebalance, e.Protocols
+		m.isBare = false
 	})
 	if !m.isNew {
 		g.set(TimerSession, m.id, m.session)

@@ -55,11 +55,11 @@ func (g *Group) joinTimeout() {
 }
 
 // endJoin begins the next generation with the members that have joined. Static members stay
-// until their session ends.
+// until their session ends, unless the leader would get no subscription for them.
 func (g *Group) endJoin() {
 	c := g.classic
 	for _, m := range c.sorted() {
-		if m.join == nil && m.instance == "" {
+		if m.join == nil && (m.instance == "" || m.isBare) {
 			g.dropClassic(m)
 		}
 	}

@@ -120,7 +120,7 @@ func (g *Group) applyClassic(r Record) (undo func()) {
 			m := &v.Members[i]
 			c.add(&classicMember{
 				id: m.ID, instance: m.Instance, clientID: m.ClientID, clientHost: m.ClientHost, rebalance: m.Rebalance, session: m.Session,
-				protocols: []Protocol{{v.Protocol, m.Subscription}}, assignment: m.Assignment, synced: true,
+				protocols: []Protocol{{v.Protocol, m.Subscription}}, assignment: m.Assignment, synced: true, isBare: v.Leader == "",
 			})
 			c.state = Stable
 		}

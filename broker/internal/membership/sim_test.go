@@ -328,6 +328,13 @@ func report(t *testing.T, err error) {
 	t.Fatalf("%s\n%s\nreplay with: go test ./broker/internal/membership -run Histories -group.seed=%d", strings.Join(v.trace[max(len(v.trace)-*traceFlag, 0):], "\n"), v.what, v.seed)
 }
 
+// In this history, a static member does not join again after a restart, and the group's record has no subscriptions.
+func TestGroup_StaticMemberWithoutSubscription(t *testing.T) {
+	if err := run(17573272799789369228, false); err != nil {
+		report(t, err)
+	}
+}
+
 func TestGroup_Histories(t *testing.T) {
 	sample.Slow(t)
 	if *seedFlag != 0 {
