@@ -195,9 +195,14 @@ func (s *Segment) EndGrowth() (extended bool) {
 	return g.extended
 }
 
-// WithLength calls do while Extend cannot change the length of the file.
+// WithLength calls do while Extend cannot change the length of the file. If do fails, it may have left the file longer,
+// so Trim will cut it.
 func (s *Segment) WithLength(do func() error) error {
 	s.growth.mu.Lock()
 	defer s.growth.mu.Unlock()
-	return do()
+	err := do()
+	if err != nil {
+		s.growth.extended = true
+	}
+	return err
 }

@@ -25,3 +25,10 @@ func TestHistories(t *testing.T) {
 	}
 	runner.Test(t, fixed, random)
 }
+
+// In this history, the disk is too full to cut the byte with which a log rewrites its length, and the log then rolls.
+func TestHistories_LengthNotRestored(t *testing.T) {
+	if v := runner.Replay(10149); v != nil {
+		t.Fatal(v.What)
+	}
+}
