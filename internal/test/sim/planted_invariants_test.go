@@ -19,7 +19,7 @@ func TestPlanted_Invariants(t *testing.T) {
 		rule, function string
 	}{
 		{plant.OngoingUnlisted, "in the wrong list", "(*Table).ApplyData"},
-		{plant.StableEarly, "has passed the unstable transaction", "(*Frontiers).Publish"},
+		{plant.StableEarly, "the unstable transaction", "(*Frontiers).Publish"},
 		{plant.WatermarkEarly, "visible before it is durable", "(*Frontiers).Publish"},
 		{plant.PointAhead, "the recovery point rises", "(*Log).checkpoint"},
 		{plant.TicketIgnored, "overtakes entry", "(*Journal).markDurable"},

@@ -63,5 +63,8 @@ func (f *Frontiers) checkPublishedLocked(done *producerstate.CompletedTxn) {
 	}
 	if done != nil && !isVisible {
 		f.checkUnstableLocked(done.First)
+		if f.completed.min() > done.First {
+			invariant.Check(false, "nothing holds the last stable offset before the unstable transaction at %d: %+v", done.First, f.load())
+		}
 	}
 }
