@@ -108,7 +108,7 @@ func runGo(t *testing.T, args ...string) {
 
 // startRun starts oncelog serve, with a seeded bug or none, to compare it with Kafka.
 func startRun(t *testing.T, binary, bug, out string) *Run {
-	ours := &serve{addresses: ourPorts, binary: binary, dir: t.TempDir(), bug: bug}
+	ours := &serve{addresses: ourPorts, binary: binary, dir: t.TempDir(), bug: bug, more: []string{"log.cleaner.enable=false"}}
 	if err := ours.start(); err != nil {
 		t.Fatal(err)
 	}

@@ -135,6 +135,9 @@ func (g *gen) alter(api string) {
 func alterLimits(g *gen) {
 	name, value, _ := strings.Cut(g.word("max.message.bytes=200", "max.message.bytes=100", "message.timestamp.type=LogAppendTime",
 		"cleanup.policy=compact", "message.timestamp.before.max.ms=3600000", "message.timestamp.after.max.ms=86400000", "min.insync.replicas=2"), "=")
+	if value == "LogAppendTime" {
+		g.trial.appendTime = true
+	}
 	config := object{"Name": name, "Value": value, "Op": g.one(0, 0, 1)}
 	g.ask("IncrementalAlterConfigs", object{"Resources": []any{object{"ResourceType": topicResource, "ResourceName": g.one("$t", "$u"), "Configs": []any{config}}}})
 }

@@ -3,6 +3,7 @@ package differential
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
 )
@@ -44,6 +45,9 @@ func (g *gen) time() string { return fmt.Sprint("$now-", 100_000+1000*g.IntN(6))
 
 // produce sends batches without a producer, or those of the idempotent one.
 func produce(g *gen) {
+	if g.queue != nil && slices.ContainsFunc(*g.queue, g.trial.isStamped) { // No pause separates the requests of a pipeline.
+		return
+	}
 	p := &g.producers[idempotent]
 	if p.pid == nil || g.flag() {
 		p = nil

@@ -2,16 +2,20 @@ package differential
 
 import (
 	"io"
+	"math/rand/v2"
 	"os"
 	"reflect"
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/internal/test/replay"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 const intendedFile = "../../../broker/differences.md"
@@ -107,6 +111,78 @@ func TestRun_EqualBrokers(t *testing.T) {
 	if !ends.MatchString(summary.String()) {
 		t.Errorf("the summary lacks the sequences that ended early:\n%s", &summary)
 	}
+}
+
+// TestRun_DifferentClocks: no answer depends on how fast a broker is. The clock of one broker stands still unless the run
+// sleeps, and that of the other also advances whenever it is read.
+func TestRun_DifferentClocks(t *testing.T) {
+	sample.Slow(t)
+	const newest = -3
+	toFirst := func(field string, value any) []any {
+		return []any{object{"Topic": "$t", "Partitions": []any{object{"Partition": 0, field: value}}}}
+	}
+	askNewest := func(g *gen) { g.send("ListOffsets", 7, object{"Topics": toFirst("Timestamp", newest)}) }
+	markByHand := func(g *gen) {
+		marker := object{"ProducerID": 1 << 40, "Topics": []any{object{"Topic": "$t", "Partitions": []any{0}}}}
+		g.ask("WriteTxnMarkers", object{"Markers": []any{marker}})
+	}
+	families := map[string]family{
+		"coordinator": {produceInTransaction, produceInTransaction, endTransaction, initProducer},
+		"by hand":     {alterLimits, markByHand},
+		"append time": {alterLimits, produce},
+		"pipeline":    {alterLimits, pipeline},
+	}
+	for name, moves := range families {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var readings atomic.Int64
+				r := localRun(t, false, func(o *broker.Options) {
+					o.Store.Now = func() time.Time { return time.Now().Add(time.Duration(readings.Add(1)) * time.Millisecond) }
+				})
+				for seed := range uint64(5) {
+					s := sequence{seed: seed, theme: name, members: 1}
+					random := rand.New(rand.NewPCG(seed, 0))
+					for range sequenceMoves {
+						s.add(random, moves, 1)
+						s.add(random, family{askNewest}, 1)
+					}
+					if err := r.examine(s); err != nil {
+						t.Fatal(err)
+					}
+				}
+				if len(r.Found)+len(r.Unreliable) > 0 {
+					t.Errorf("differences: %v\nnot reliable: %v", r.Found, r.Unreliable)
+				}
+			})
+		})
+	}
+}
+
+// TestRun_NoCompaction: a broker whose cleaner would run during a sequence gives the same answers as one whose cleaner would not.
+func TestRun_NoCompaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := localRun(t, false, func(o *broker.Options) { o.Store.Compaction.Interval = time.Second })
+		compact := func(g *gen) {
+			config := object{"Name": "cleanup.policy", "Value": "compact"}
+			g.send("IncrementalAlterConfigs", 1, object{"Resources": []any{object{"ResourceType": topicResource, "ResourceName": "$u", "Configs": []any{config}}}})
+			for _, ms := range []any{2000, g.time()} { // The second batch begins a new segment.
+				records := []any{object{"records": 3, "key": "k", "time": ms}}
+				g.send("Produce", 9, object{"Acks": -1, "TimeoutMillis": timeout, "Topics": []any{
+					object{"Topic": "$u", "Partitions": []any{object{"Partition": 0, "Records": records}}},
+				}})
+			}
+			time.Sleep(5 * time.Second)
+			g.send("Fetch", 12, object{"MaxBytes": 1 << 20, "SessionEpoch": -1, "Topics": []any{
+				object{"Topic": "$u", "Partitions": []any{object{"Partition": 0, "PartitionMaxBytes": 1 << 20}}},
+			}})
+		}
+		if err := r.examine(sequence{members: 1, moves: []move{{do: compact}}}); err != nil {
+			t.Fatal(err)
+		}
+		if len(r.Found)+len(r.Unreliable) > 0 {
+			t.Errorf("differences: %v\nnot reliable: %v", r.Found, r.Unreliable)
+		}
+	})
 }
 
 // TestRun_Shares: the sequences of share groups send every version and find no difference between equal brokers,

@@ -27,6 +27,8 @@ type trial struct {
 	known    string // the known difference that has ended the sequence, or ""
 	trimmed  bool   // records of the share group were deleted
 	err      error  // of Kafka, or of the sequence
+
+	appendTime bool // a topic with records may have LogAppendTime
 }
 
 // finding is a difference that is not intended.
@@ -106,6 +108,9 @@ func (t *trial) play(step object) any {
 	step, err := normal(step)
 	t.fail(err)
 	t.steps = append(t.steps, step)
+	if t.isStamped(step) {
+		time.Sleep(time.Millisecond)
+	}
 	want := t.askKafka(step)
 	if t.ended {
 		return nil
@@ -122,6 +127,19 @@ func (t *trial) play(step object) any {
 		t.run.coverage.count(want)
 	}
 	return want.Value
+}
+
+// isStamped reports whether a step may append a batch with a time from the broker's clock. Such a step must begin in a later
+// millisecond than the last one has ended in. ListOffsets returns the first record with the greatest timestamp, so its answer
+// would otherwise depend on whether a broker has run both steps within one millisecond.
+func (t *trial) isStamped(step object) bool {
+	switch step["send"] {
+	case "EndTxn", "InitProducerID", "WriteTxnMarkers":
+		return true
+	case "Produce":
+		return t.appendTime
+	}
+	return false
 }
 
 // awaitOurMarkers waits until all connections to oncelog see the markers of a step. Like Kafka, oncelog answers once the

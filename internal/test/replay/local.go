@@ -31,6 +31,7 @@ func Profile(name string) (broker.Options, error) {
 		o.Store.Transactions.TV1 = true
 	case Guarded:
 		o.Groups = broker.GroupOptions{Session: 10 * time.Minute}
+		o.Store.Compaction.Disabled = true
 		o.Topics = map[string]string{"retention.ms": "-1"}
 		o.Users = map[string]string{"alice": Password, "bob": Password}
 		o.Access = broker.AccessOptions{Enforce: true, SuperUsers: []string{"User:ANONYMOUS"}}
