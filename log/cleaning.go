@@ -41,6 +41,7 @@ func (c cleaning) State() (cleaner.State, error) {
 	f, config := l.Frontiers(), l.config.Load()
 	s := cleaner.State{Segments: l.view.Load().segments, Stable: f.LastStable, End: f.HighWatermark, Known: max(l.opening.end, l.swaps.rewritten.Load()),
 		Rewritten: l.swaps.rewritten.Load(), SegmentBytes: config.SegmentBytes, IndexIntervalBytes: config.IndexIntervalBytes, IndexBytesMax: config.IndexBytesMax}
+	s.RetentionAge, _ = config.retention()
 	if len(s.Segments) == 0 { // a read-only log before its recovery
 		s.Segments = []*segment.Segment{segment.OpenSealed(l.env, segment.SegmentFiles{Base: f.LogEnd})}
 	}

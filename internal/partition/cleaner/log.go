@@ -74,6 +74,7 @@ type State struct {
 	// Rewritten is the offset below which segments may have been replaced.
 	Rewritten int64
 
+	RetentionAge       time.Duration // 0: retention has no age limit
 	SegmentBytes       int64
 	IndexIntervalBytes int
 	IndexBytesMax      int

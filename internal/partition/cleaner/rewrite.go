@@ -30,6 +30,37 @@ func (s *State) groupEnd(i, n int, limit int64) int {
 	return i
 }
 
+// PeriodsPerRetention is the number of periods into which the age limit of retention is divided.
+const PeriodsPerRetention = 8
+
+// periodEnd returns the first of the segments [i, j) whose newest record lies in a later period than that of the
+// segments before it, or j.
+//
+// Retention judges a segment by its newest record, so a segment that always took in the next one would never expire.
+// The periods are fixed, because a limit on the distance between two segments would move on with each merge. A
+// segment from an earlier period may join, because retention cannot remove it before the others anyway.
+func (r *run) periodEnd(s *State, i, j int) (int, error) {
+	length := max(s.RetentionAge.Milliseconds()/PeriodsPerRetention, 1)
+	first := int64(math.MaxInt64) // the period of the first segment that has a batch
+	for ; i < j && s.RetentionAge > 0; i++ {
+		times, err := s.Segments[i].Times()
+		if err != nil {
+			return 0, err
+		}
+		newest, err := r.cleaner.orModified(r.Log, s.Segments[i], times.Max.Timestamp)
+		switch {
+		case err != nil:
+			return 0, err
+		case s.Segments[i].Size() == 0:
+		case newest/length > first:
+			return i, nil
+		case first == math.MaxInt64:
+			first = newest / length
+		}
+	}
+	return j, nil
+}
+
 // group is the second pass of a round over the segments that become one.
 type group struct {
 	run  *run
@@ -53,11 +84,14 @@ func (r *run) rewrite(s *State, i, n int) (int, error) {
 		if r.pace.isHurried() {
 			limit = min(r.pace.allowance()/4, hurriedGroupBytes)
 		}
-		j := s.groupEnd(i, n, limit)
+		j, err := r.periodEnd(s, i, s.groupEnd(i, n, limit))
+		if err != nil {
+			return i, err
+		}
 		if err := r.pace.expect(s.size(j) - s.size(i)); err != nil {
 			return i, err
 		}
-		j, err := r.fittingEnd(c, i, j)
+		j, err = r.fittingEnd(c, i, j)
 		if err != nil {
 			return i, err
 		}

@@ -2,8 +2,10 @@ package catalog
 
 import (
 	"cmp"
+	"time"
 
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/cleaner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/log"
@@ -63,6 +65,11 @@ func (o *Options) logConfig(name string, t *TopicConfig) log.Config {
 		}
 		c.SegmentAge, c.BatchBytesMax = cmp.Or(c.SegmentAge, d.SegmentAge), cmp.Or(c.BatchBytesMax, d.BatchBytesMax)
 		c.IndexIntervalBytes = cmp.Or(c.IndexIntervalBytes, d.IndexIntervalBytes)
+	}
+	// A small table never fills a segment, so by default its rows would outlive their retention by a week.
+	hasDefaultAge := c.SegmentAge == 0 || c.SegmentAge == log.DefaultSegmentAge
+	if c.Compact && c.Delete && c.RetentionAge > 0 && hasDefaultAge {
+		c.SegmentAge = min(max(c.RetentionAge/cleaner.PeriodsPerRetention, time.Minute), log.DefaultSegmentAge)
 	}
 	return c
 }
