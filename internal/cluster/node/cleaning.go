@@ -24,7 +24,7 @@ const EventTombstonesKept EventKind = "tombstones kept"
 
 // settledElsewhere returns the lowest settled offset of a partition on the other members. It returns 0
 // if one of them does not answer, as a node of release 0.3.0 does not.
-func (n *Node) settledElsewhere(ctx context.Context, key replica.PartitionKey) int64 {
+func (n *Node) settledElsewhere(ctx context.Context, key replica.PartitionKey, forCommits bool) int64 {
 	members := n.Status().Members
 	if len(members) == 0 {
 		return 0
@@ -34,7 +34,7 @@ func (n *Node) settledElsewhere(ctx context.Context, key replica.PartitionKey) i
 		if m.Node == n.o.Node || m.Replica == 0 { // a node that has not joined will copy from the others
 			continue
 		}
-		offset, err := n.askSettled(ctx, m, key)
+		offset, err := n.askSettled(ctx, m, request{Kind: kindSettled, Partition: key, ForCommits: forCommits})
 		if err != nil && ctx.Err() == nil {
 			n.inbox.post(func(l *loop) { l.warnUnsettled(m, err) })
 		}
@@ -65,7 +65,7 @@ func mayBeRestarting(m MemberStatus, started, now time.Time) bool {
 	return now.Sub(cmp.Or(m.LastContact, started)) < restartMax
 }
 
-func (n *Node) askSettled(ctx context.Context, m MemberStatus, key replica.PartitionKey) (offset int64, err error) {
+func (n *Node) askSettled(ctx context.Context, m MemberStatus, r request) (offset int64, err error) {
 	if !m.Alive {
 		return 0, ErrUnreachable
 	}
@@ -80,7 +80,7 @@ func (n *Node) askSettled(ctx context.Context, m MemberStatus, key replica.Parti
 		return 0, err
 	}
 	defer s.close()
-	if _, err = s.begin(n.signed(request{Kind: kindSettled, Partition: key})); err == nil {
+	if _, err = s.begin(n.signed(r)); err == nil {
 		err = s.readJSON(&offset)
 	}
 	return offset, err
@@ -91,7 +91,7 @@ func (n *Node) serveSettled(s *stream, r request) error {
 	if o == nil {
 		return s.writeJSON(replyOf(fmt.Errorf("node %d has no open store", n.o.Node)))
 	}
-	offset, err := o.Settled(r.Partition)
+	offset, err := o.Settled(r.Partition, r.ForCommits)
 	n.giveBack(o)
 	if sendErr := s.writeJSON(replyOf(err)); sendErr != nil || err != nil {
 		return sendErr

@@ -29,6 +29,8 @@ type request struct {
 	More     bool              `json:"more,omitempty"`  // further calls may follow on the stream
 
 	Partition replica.PartitionKey `json:"partition,omitzero"` // of kindSettled
+	// ForCommits is of kindSettled too. Releases up to 0.11.0 ignore it, and answer with the lower offset for tombstones.
+	ForCommits bool `json:"for_commits,omitempty"`
 }
 
 const (

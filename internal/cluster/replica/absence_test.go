@@ -19,7 +19,7 @@ import (
 // askSettled makes the cleaners of all nodes wait for an offset, which stands for that of the other nodes.
 func (c *cluster) askSettled(settled *int64) {
 	for _, n := range c.nodes {
-		n.dir.Settled = func(context.Context, PartitionKey) int64 { return *settled }
+		n.dir.Settled = func(context.Context, PartitionKey, bool) int64 { return *settled }
 		n.reopen()
 	}
 }

@@ -6,5 +6,7 @@ import "github.com/oncelog/oncelog/internal/store/catalog"
 type PartitionKey = catalog.PartitionKey
 
 // Settled returns the offset below which the member had cleaned a partition at least one TombstoneAge
-// ago. It waits for no other call.
-func (r *Replica) Settled(key PartitionKey) (int64, error) { return r.member.Settled(key) }
+// ago, or with forCommits one age of the markers of commits. It waits for no other call.
+func (r *Replica) Settled(key PartitionKey, forCommits bool) (int64, error) {
+	return r.member.Settled(key, forCommits)
+}

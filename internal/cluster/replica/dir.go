@@ -33,7 +33,7 @@ type Dir struct {
 	Confirm func(context.Context) error
 	// Settled, if it is set before Open, is called before a round of the cleaner. It returns the lowest
 	// result of Replica.Settled on the other members, or 0 if one is not known.
-	Settled func(context.Context, PartitionKey) int64
+	Settled func(ctx context.Context, key PartitionKey, forCommits bool) int64
 	// Level, if it is set before Open, returns the feature level of the cluster.
 	Level func() int
 	// SyncTime, if it is set before Open, returns how long recent syncs of the Raft log and the node file took.

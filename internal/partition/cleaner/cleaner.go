@@ -58,7 +58,7 @@ type Store interface {
 	// InCluster reports whether other nodes have copies of the logs, and clean them too.
 	InCluster() bool
 	// SettledElsewhere returns the lowest result of Cleaner.Settled on those nodes, or 0 if one is not known.
-	SettledElsewhere(context.Context, Target) int64
+	SettledElsewhere(ctx context.Context, t Target, forCommits bool) int64
 	// FirstUnread returns the offset from which on a log must keep its tombstones, because a pipeline has yet to read them.
 	FirstUnread(context.Context, Target) int64
 	// EmptyJournal removes from the commit journal what was flushed before the call.
@@ -97,6 +97,7 @@ type history struct {
 	dirty       int64  // bytes, at the last look
 	unjournaled int64  // the commit journal has nothing below this offset
 	noted       int64  // the first dirty offset that a look has last recorded as progress
+	spent       int64  // filter.spent after the last run that succeeded
 }
 
 // Metrics has the counters and sizes of a Cleaner.
@@ -248,7 +249,7 @@ func (c *Cleaner) compact(ctx context.Context, t Target, req Request, why purpos
 		c.metrics.FreedBytes += max(res.BytesBefore-res.BytesAfter, 0)
 		if err == nil && res.Rounds > 0 {
 			c.metrics.Runs++
-			*h = history{last: res, unjournaled: h.unjournaled, noted: h.noted}
+			*h = history{last: res, unjournaled: h.unjournaled, noted: h.noted, spent: h.spent}
 		}
 	})
 	if err != nil {

@@ -16,9 +16,10 @@
 //   - A tombstone gets its horizon only after the older records of its key are gone.
 //   - A tombstone stays until every pipeline has read it. A pipeline that begins later does not need the tombstones
 //     that have a horizon, so each node of a cluster may decide by the offsets that it has.
-//   - A marker gets its horizon only after all batches of its transaction are gone.
+//   - A marker gets its horizon only after all batches of its transaction are gone. Unlike in Kafka, the horizon of a
+//     commit is at most ten minutes away.
 //   - A horizon counts only if this copy of the log was clean below it. In a cluster all copies must
-//     have been so for TombstoneAge (progress.go).
+//     have been so for the age that gave the horizon (progress.go).
 //   - The last batch of each producer, of each segment and of the round stays, if need be without
 //     records. So a cleaned segment ends where the next one begins, and a missing segment shows.
 //

@@ -214,7 +214,7 @@ func (e *erasure) erased(b batch.Batch) (batch.Batch, error) {
 		case s.count == b.RecordCount():
 			return b, nil
 		case s.count > 0:
-			return f.encode(b, &s, false)
+			return f.encode(b, &s, nil)
 		}
 	}
 	copy(f.empty[:], b)

@@ -11,15 +11,21 @@ import (
 
 // rules are what a round knows when it begins to rewrite.
 type rules struct {
-	keys      *keyMap
-	from, end int64        // keys has the records in [from, end)
-	horizon   int64        // ms: for tombstones and markers that get one
+	keys       *keyMap
+	from, end  int64    // keys has the records in [from, end)
+	tombstones lifetime // also of the markers of aborts
+	commits    lifetime // of the markers of commits
+	unread     int64    // tombstones stay from this offset on, whatever their horizon
+	last       lastBatches
+	isPartial  bool // the round skips segments, so it removes only superseded and aborted records; see hurry.go
+}
+
+// lifetime is how long one kind of batch stays after it has got its horizon.
+type lifetime struct {
+	horizon   int64        // ms: for batches that get one
 	age       int64        // ms from the setting of a horizon to the horizon
 	old       clock.Cutoff // of age
-	removable int64        // a horizon that has passed counts only below this offset, which is at most from
-	unread    int64        // tombstones stay from this offset on, whatever their horizon
-	last      lastBatches
-	isPartial bool // the round skips segments, so it removes only superseded and aborted records; see hurry.go
+	removable int64        // a horizon that has passed counts only below this offset, which is at most rules.from
 }
 
 // lastBatches has the batch that holds the state of each producer, by its id.
@@ -51,7 +57,10 @@ func (l lastBatches) has(b batch.Batch) bool {
 // from the first segment on. It does no I/O.
 type filter struct {
 	rules
-	written map[int64]struct{} // producers with a transactional batch since their last marker
+	// written has the producers with a transactional batch since their last marker. The value is false if the
+	// round has removed the last records of each of these batches.
+	written map[int64]bool
+	spent   int64 // bytes of the markers of commits that only wait for their horizon to be set or to pass
 	// unmapped is set if a tombstone below from has no horizon. Then that part was never cleaned.
 	unmapped bool
 
@@ -60,7 +69,9 @@ type filter struct {
 	empty   [batch.HeaderSize]byte
 }
 
-func (f *filter) begin(r rules) { f.rules, f.written, f.unmapped = r, map[int64]struct{}{}, false }
+func (f *filter) begin(r rules) {
+	f.rules, f.written, f.spent, f.unmapped = r, map[int64]bool{}, 0, false
+}
 
 func (f *filter) close() {
 	f.records.unpacked.close()
@@ -83,10 +94,10 @@ func (f *filter) apply(b batch.Batch, stays bool) (out batch.Batch, err error) {
 	if b.IsControl() {
 		out, err = f.control(b)
 	} else {
-		if b.IsTransactional() {
-			f.written[b.ProducerID()] = struct{}{}
-		}
 		out, err = f.data(b)
+		if id := b.ProducerID(); b.IsTransactional() {
+			f.written[id] = f.written[id] || out != nil || b.RecordCount() == 0
+		}
 	}
 	maxTimestamp := b.MaxTimestamp()
 	switch {
@@ -108,8 +119,15 @@ func (f *filter) apply(b batch.Batch, stays bool) (out batch.Batch, err error) {
 
 // control decides on a control batch. Its record is never compared with the keys of others.
 func (f *filter) control(b batch.Batch) (batch.Batch, error) {
-	_, isMarker, err := batch.ReadMarker(b)
+	marker, isMarker, err := batch.ReadMarker(b)
 	needed := f.isEnding(b)
+	life := &f.tombstones
+	if marker.Commit {
+		life = &f.commits
+		if b.BaseOffset() < f.end && !f.written[b.ProducerID()] && !life.hasPassed(b) {
+			f.spent += int64(len(b))
+		}
+	}
 	if isMarker {
 		delete(f.written, b.ProducerID())
 	}
@@ -120,8 +138,10 @@ func (f *filter) control(b batch.Batch) (batch.Batch, error) {
 		return b, nil
 	case b.RecordCount() == 0:
 		return nil, nil
-	case isMarker && (f.hasEarlyHorizon(b) || f.hasStrayHorizon(b)):
-	case needed || !isMarker || b.HasDeleteHorizon() && !f.hasExpired(b):
+	case isMarker && (f.hasEarlyHorizon(b, life) || life.isStray(b)):
+	case marker.Commit && !needed && b.HasDeleteHorizon() && b.BaseTimestamp() > life.horizon:
+		// The horizon is from Kafka, an earlier release or a longer TombstoneAge, so the marker gets a new one.
+	case needed || !isMarker || b.HasDeleteHorizon() && !life.hasExpired(b):
 		return b, nil
 	case b.HasDeleteHorizon():
 		return nil, nil
@@ -131,23 +151,28 @@ func (f *filter) control(b batch.Batch) (batch.Batch, error) {
 		return nil, err
 	}
 	s.count, s.maxTimestamp = b.RecordCount(), b.MaxTimestamp()
-	return f.encode(b, &s, true)
+	return f.encode(b, &s, life)
 }
 
-func (f *filter) hasExpired(b batch.Batch) bool {
-	return b.HasDeleteHorizon() && f.old.IsOld(b.BaseTimestamp()-f.age) && b.LastOffset() < f.removable
+// hasPassed reports whether a batch has a horizon that has passed.
+func (l *lifetime) hasPassed(b batch.Batch) bool {
+	return b.HasDeleteHorizon() && l.old.IsOld(b.BaseTimestamp()-l.age)
 }
 
-// hasStrayHorizon reports whether a batch got its horizon before the machine had its time. That horizon might never
+func (l *lifetime) hasExpired(b batch.Batch) bool {
+	return l.hasPassed(b) && b.LastOffset() < l.removable
+}
+
+// isStray reports whether a batch got its horizon before the machine had its time. That horizon might never
 // pass, so the batch gets a new one.
-func (f *filter) hasStrayHorizon(b batch.Batch) bool {
-	return b.HasDeleteHorizon() && f.old.IsStray(b.BaseTimestamp()-f.age)
+func (l *lifetime) isStray(b batch.Batch) bool {
+	return b.HasDeleteHorizon() && l.old.IsStray(b.BaseTimestamp()-l.age)
 }
 
 // hasEarlyHorizon reports whether a dirty batch has a horizon already, as one from another copy of the
 // log may. The records that it deletes can still be in this copy, so it gets a new horizon.
-func (f *filter) hasEarlyHorizon(b batch.Batch) bool {
-	return b.HasDeleteHorizon() && b.LastOffset() >= f.from && b.BaseTimestamp() < f.horizon
+func (f *filter) hasEarlyHorizon(b batch.Batch, l *lifetime) bool {
+	return b.HasDeleteHorizon() && b.LastOffset() >= f.from && b.BaseTimestamp() < l.horizon
 }
 
 // data decides on a batch of records.
@@ -163,15 +188,18 @@ func (f *filter) data(b batch.Batch) (batch.Batch, error) {
 	if err != nil || s.count == 0 {
 		return nil, err
 	}
-	horizon := s.tombstones && (!b.HasDeleteHorizon() || f.hasEarlyHorizon(b)) && last < f.end && !f.isPartial
+	horizon := s.tombstones && (!b.HasDeleteHorizon() || f.hasEarlyHorizon(b, &f.tombstones)) && last < f.end && !f.isPartial
 	if horizon && last < f.from {
 		f.unmapped, horizon = true, false
 	}
-	horizon = horizon || (s.tombstones && f.hasStrayHorizon(b))
-	if s.count == b.RecordCount() && !horizon {
+	horizon = horizon || (s.tombstones && f.tombstones.isStray(b))
+	switch {
+	case horizon:
+		return f.encode(b, &s, &f.tombstones)
+	case s.count == b.RecordCount():
 		return b, nil
 	}
-	return f.encode(b, &s, horizon)
+	return f.encode(b, &s, nil)
 }
 
 // selection is the records of a batch that stay.
@@ -208,7 +236,7 @@ func (f *filter) choose(b batch.Batch) (s selection, err error) {
 		return s, err
 	}
 	body, base := s.body, b.BaseOffset()
-	expired := f.hasExpired(b) && b.LastOffset() < f.unread
+	expired := f.tombstones.hasExpired(b) && b.LastOffset() < f.unread
 	kept, err := s.beginCopy(b, len(body))
 	if err != nil {
 		return s, err
@@ -252,13 +280,13 @@ func (f *filter) keeps(e *record, offset int64, expired bool) bool {
 	return f.keys.keys == 0 || !f.keys.has(e.digest)
 }
 
-// encode returns the batch b with only the selected records, and with the horizon if that is set.
+// encode returns the batch b with only the selected records, and with the horizon of life unless that is nil.
 // The horizon takes the place of the base timestamp. Without it a record must have been removed.
-func (f *filter) encode(b batch.Batch, s *selection, horizon bool) (out batch.Batch, err error) {
+func (f *filter) encode(b batch.Batch, s *selection, life *lifetime) (out batch.Batch, err error) {
 	attributes, baseTimestamp := b.Attributes(), b.BaseTimestamp()
-	if horizon {
-		attributes, baseTimestamp = attributes|attrHorizon, f.horizon
-		err = f.retime(b, s)
+	if life != nil {
+		attributes, baseTimestamp = attributes|attrHorizon, life.horizon
+		err = f.retime(b, s, life.horizon)
 	}
 	if err == nil && b.Codec() != batch.CodecNone {
 		err = s.compress(b)
@@ -274,13 +302,13 @@ func (f *filter) encode(b batch.Batch, s *selection, horizon bool) (out batch.Ba
 }
 
 // retime makes the timestamps of the selected records relative to the horizon.
-func (f *filter) retime(b batch.Batch, s *selection) error {
+func (f *filter) retime(b batch.Batch, s *selection, horizon int64) error {
 	out, err := s.beginCopy(b, len(s.body)+int(s.count)*retimeGrowth)
 	if err != nil {
 		return err
 	}
 	f.records.resetTo(s.body, s.count, b.LastOffsetDelta())
-	for shift := b.BaseTimestamp() - f.horizon; ; {
+	for shift := b.BaseTimestamp() - horizon; ; {
 		records, err := f.records.next()
 		if len(records) == 0 {
 			s.endCopy(out)

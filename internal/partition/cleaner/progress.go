@@ -14,7 +14,7 @@ import (
 // Each node of a cluster cleans its own copy of a log, and a reader may move from one node to another.
 // If it has read an old value on the first node, the next node must still have the tombstone. So a
 // tombstone or marker is removed only below the settled offset of every node: the offset up to which
-// that node had cleaned at least TombstoneAge ago.
+// that node had cleaned at least TombstoneAge ago. For the markers of commits, their shorter age applies.
 
 // mark records that a log was clean below an offset from a time on, in ms.
 type mark struct{ offset, time int64 }
@@ -42,7 +42,7 @@ func (p progress) settled(then clock.Cutoff) (offset int64) {
 }
 
 // with returns the progress of a log that is now clean below m.offset, which may be lower than before.
-// The cutoff then is that of TombstoneAge.
+// The cutoff then is that of TombstoneAge. Marks within commitAgeMax stay denser, for the markers of commits.
 func (p progress) with(m mark, then clock.Cutoff, age time.Duration) progress {
 	if i := slices.IndexFunc(p, func(old mark) bool { return old.offset >= m.offset }); i >= 0 {
 		return append(p[:i:i], mark{m.offset, p[i].time})
@@ -50,10 +50,17 @@ func (p progress) with(m mark, then clock.Cutoff, age time.Duration) progress {
 	for len(p) > 1 && (then.IsOld(p[1].time) || len(p) >= marksMax) {
 		p = p[1:]
 	}
-	if n := len(p); n > 1 && m.time-p[n-2].time < age.Milliseconds()/marksPerAge {
-		p = p[:n-1]
+	p = append(slices.Clone(p), m)
+	for i := len(p) - 2; i > 0; i-- {
+		gapMax := age.Milliseconds() / marksPerAge
+		if m.time-p[i+1].time < commitAgeMax.Milliseconds() {
+			gapMax = min(gapMax, commitAgeMax.Milliseconds()/2)
+		}
+		if p[i+1].time-p[i-1].time < gapMax {
+			p = slices.Delete(p, i, i+1)
+		}
 	}
-	return append(slices.Clip(p), m)
+	return p
 }
 
 // stored is what a node keeps in a file about the cleaning of its copy.
@@ -195,15 +202,15 @@ func (c *Cleaner) progress(t *Target) (p stored, offset int64, err error) {
 }
 
 // Settled returns the offset below which this node had cleaned a log at least TombstoneAge ago, and
-// has it clean still.
-func (c *Cleaner) Settled(t Target) (int64, error) {
+// has it clean still. With forCommits, the age of the markers of commits applies instead.
+func (c *Cleaner) Settled(t Target, forCommits bool) (int64, error) {
 	p, offset, err := c.progress(&t)
-	return min(offset, p.marks.settled(c.clock.Cutoff(t.Policy.withDefaults().TombstoneAge))), err
+	return min(offset, p.marks.settled(c.clock.Cutoff(t.Policy.age(forCommits)))), err
 }
 
 // removable returns the offset below which a round may remove the tombstones and markers whose horizon
 // has passed. The log is clean below from.
-func (r *run) removable(from int64) (int64, error) {
+func (r *run) removable(from int64, forCommits bool) (int64, error) {
 	c := r.cleaner
 	if !c.store.InCluster() {
 		return from, nil
@@ -213,10 +220,10 @@ func (r *run) removable(from int64) (int64, error) {
 			return 0, err
 		}
 	}
-	own, err := c.Settled(r.Target)
+	own, err := c.Settled(r.Target, forCommits)
 	if err != nil || own == 0 {
 		return 0, err
 	}
-	below := min(from, own, c.store.SettledElsewhere(r.ctx, r.Target))
+	below := min(from, own, c.store.SettledElsewhere(r.ctx, r.Target, forCommits))
 	return below, r.noteDropping(below)
 }

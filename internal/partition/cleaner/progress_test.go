@@ -5,6 +5,7 @@ import (
 	"hash/crc32"
 	"math/rand/v2"
 	"slices"
+	"sort"
 	"testing"
 	"time"
 
@@ -34,6 +35,33 @@ func TestProgress_Model(t *testing.T) {
 			t.Fatalf("the marks take %d bytes", size)
 		}
 	}
+}
+
+// With a TombstoneAge of a day, the marks also give the settled offset for the markers of commits.
+func TestProgress_BothAges(t *testing.T) {
+	const day = 24 * time.Hour
+	for _, pauseMax := range []time.Duration{time.Minute, 7 * time.Minute, 4 * time.Hour} {
+		random := rand.New(rand.NewPCG(3, 4))
+		var p, all progress
+		for now := int64(0); now < 3*day.Milliseconds(); {
+			m := mark{int64(len(all) + 1), now}
+			p = p.with(m, clock.At(now-day.Milliseconds()), day)
+			all = append(all, m)
+			now += 1 + random.Int64N(pauseMax.Milliseconds())
+			for age, late := range map[time.Duration]time.Duration{day: day / marksPerAge, commitAgeMax: commitAgeMax / 2} {
+				then := now - age.Milliseconds()
+				least, most := all.settledAt(then-late.Milliseconds()), all.settledAt(then)
+				if got := p.settled(clock.At(then)); got < least || got > most || len(p) >= marksMax {
+					t.Fatalf("at %d ms the offset for %v is %d, want %d to %d; marks: %v", now, age, got, least, most, p)
+				}
+			}
+		}
+	}
+}
+
+// settledAt is settled for a history whose offsets count its marks.
+func (p progress) settledAt(ms int64) int64 {
+	return int64(sort.Search(len(p), func(i int) bool { return p[i].time > ms }))
 }
 
 func TestProgress_DamageGivesNoMarks(t *testing.T) {

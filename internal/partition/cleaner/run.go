@@ -68,6 +68,9 @@ func (c *Cleaner) clean(ctx context.Context, t Target, req Request, why purpose)
 	for errors.Is(err, errKeepsMore) {
 		err = r.rounds()
 	}
+	if err == nil && !req.DryRun {
+		c.update(t.Log, func(h *history) { h.spent = r.filter.spent })
+	}
 	if err == nil && req.Progress != nil {
 		req.Progress(r.pace.done, r.pace.done)
 	}
@@ -158,14 +161,12 @@ func (r *run) round(s *State, from, limit int64) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	removable, err := r.removable(from)
+	tombstones, commits, err := r.lifetimes(from)
 	if err != nil {
 		return 0, err
 	}
 	unread := c.store.FirstUnread(r.ctx, r.Target)
-	age := r.Policy.TombstoneAge
-	r.filter.begin(rules{keys: keys, from: from, end: end, removable: removable, unread: unread, last: newLastBatches(producers),
-		horizon: c.clock.Now() + age.Milliseconds(), age: age.Milliseconds(), old: c.clock.Cutoff(age)})
+	r.filter.begin(rules{keys: keys, from: from, end: end, tombstones: tombstones, commits: commits, unread: unread, last: newLastBatches(producers)})
 	if n, err := r.rewrite(s, 0, s.below(end)); err != nil {
 		return 0, r.keepProgress(from, s.Segments[n].Base, err)
 	}
@@ -183,6 +184,21 @@ func (r *run) round(s *State, from, limit int64) (int64, error) {
 		return end, err
 	}
 	return end, c.noteCleaned(r.ctx, &r.Target)
+}
+
+// lifetimes returns the lifetimes for a round. The log is clean below from.
+func (r *run) lifetimes(from int64) (tombstones, commits lifetime, err error) {
+	of := func(forCommits bool) (lifetime, error) {
+		removable, err := r.removable(from, forCommits)
+		age, ages := r.Policy.age(forCommits), r.cleaner.clock
+		return lifetime{horizon: ages.Now() + age.Milliseconds(), age: age.Milliseconds(), old: ages.Cutoff(age), removable: removable}, err
+	}
+	tombstones, err = of(false)
+	if err != nil || r.Policy.TombstoneAge <= commitAgeMax {
+		return tombstones, tombstones, err
+	}
+	commits, err = of(true)
+	return tombstones, commits, err
 }
 
 // keepProgress records the offset that the second pass has reached, if err has only interrupted it. Below that

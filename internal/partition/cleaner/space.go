@@ -84,8 +84,8 @@ func (r *run) fittingEnd(c scan, i, j int) (int, error) {
 	if r.DryRun || r.Log.Shortfall(size) == 0 {
 		return j, nil
 	}
-	written, unmapped := maps.Clone(r.filter.written), r.filter.unmapped
-	defer func() { r.filter.written, r.filter.unmapped = written, unmapped }()
+	written, spent, unmapped := maps.Clone(r.filter.written), r.filter.spent, r.filter.unmapped
+	defer func() { r.filter.written, r.filter.spent, r.filter.unmapped = written, spent, unmapped }()
 	bytes, changes := int64(0), false
 	measure := func(s *source, b batch.Batch) (more bool, err error) {
 		out, err := r.filter.apply(b, s.pos+int64(len(b)) == s.size)

@@ -21,6 +21,18 @@ func (p Policy) withDefaults() Policy {
 	return p
 }
 
+// commitAgeMax is how long the marker of a commit stays after its batches, unless TombstoneAge is shorter. No consumer
+// needs such a marker, and those of a day can be thousands of times as large as the table that they have changed.
+const commitAgeMax = 10 * time.Minute
+
+// age returns how long a tombstone or the marker of an abort stays, or with forCommits the marker of a commit.
+func (p Policy) age(forCommits bool) time.Duration {
+	if forCommits {
+		return min(p.withDefaults().TombstoneAge, commitAgeMax)
+	}
+	return p.withDefaults().TombstoneAge
+}
+
 // Values of Status.State. Package oncelog describes them.
 const (
 	StateRunning     = "running"
@@ -95,6 +107,8 @@ func (c *Cleaner) state(t *Target, s *State, v *survey) (string, error) {
 		}
 	}
 	switch {
+	case c.hasSpentMarkers(t, v):
+		return StateDue, nil
 	case max(v.limit, v.from) < v.bound:
 		return StateLag, nil
 	case max(v.bound, v.from) < v.sealed:
@@ -103,6 +117,17 @@ func (c *Cleaner) state(t *Target, s *State, v *survey) (string, error) {
 		return StateRatio, nil
 	}
 	return StateClean, nil
+}
+
+// hasSpentMarkers reports whether the clean part of a log is mostly markers of commits that another cleaning would
+// bring closer to their removal. Without that cleaning an idle log would keep them. In a busy log they would lower the
+// dirty ratio, so that each cleaning would come later and leave more of them.
+func (c *Cleaner) hasSpentMarkers(t *Target, v *survey) bool {
+	c.mu.Lock()
+	spent, cleaned := c.logs[t.Log].spent, c.logs[t.Log].last.Finished
+	c.mu.Unlock()
+	isMost := float64(min(spent, v.cleanBytes)) > max(t.Policy.DirtyRatioMin, 0.5)*float64(v.cleanBytes)
+	return isMost && c.clock.Cutoff(commitAgeMax).IsOld(cleaned.UnixMilli())
 }
 
 // isOverdue reports whether the first batch of a segment is older than the greatest lag.

@@ -126,9 +126,9 @@ func (k *compaction) Report(e Event) { k.store.Report(e) }
 
 func (k *compaction) InCluster() bool { return k.o.Node.Member && k.o.Node.Settled != nil }
 
-func (k *compaction) SettledElsewhere(ctx context.Context, t cleaner.Target) int64 {
+func (k *compaction) SettledElsewhere(ctx context.Context, t cleaner.Target, forCommits bool) int64 {
 	topic, _ := k.registry.Topic(t.Partition.Topic) // no node knows the key of a topic that is gone
-	return k.o.Node.Settled(ctx, PartitionKey{Topic: datadir.WALTopicID(t.Partition.Topic, topic.ID), Partition: t.Partition.Index})
+	return k.o.Node.Settled(ctx, PartitionKey{Topic: datadir.WALTopicID(t.Partition.Topic, topic.ID), Partition: t.Partition.Index}, forCommits)
 }
 
 func (k *compaction) FirstUnread(ctx context.Context, t cleaner.Target) int64 {
@@ -224,9 +224,9 @@ func (c *Catalog) CompactionMetrics() cleaner.Metrics { return c.cleaner.Metrics
 // PartitionKey identifies a partition on all members.
 type PartitionKey = wal.Key
 
-// Settled returns the offset below which this member had cleaned a partition at least one TombstoneAge
-// ago. It returns an error if the member does not compact the partition.
-func (m *Member) Settled(key PartitionKey) (int64, error) {
+// Settled returns the offset below which this member had cleaned a partition long enough ago; see
+// cleaner.Cleaner.Settled. It returns an error if the member does not compact the partition.
+func (m *Member) Settled(key PartitionKey, forCommits bool) (int64, error) {
 	p := m.c.byKey(key)
 	if p == nil {
 		return 0, ErrUnknownPartition
@@ -238,7 +238,7 @@ func (m *Member) Settled(key PartitionKey) (int64, error) {
 	if not != "" {
 		return 0, fmt.Errorf("%w: %s has the state %q", cleaner.ErrNotCompacted, p.Partition, not)
 	}
-	return m.c.cleaner.Settled(t)
+	return m.c.cleaner.Settled(t, forCommits)
 }
 
 // untilClose returns a context that also ends with Close.

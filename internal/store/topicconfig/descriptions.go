@@ -53,6 +53,6 @@ var descriptions = map[string]string{
 	"segment.bytes":                           "Maximum size of a segment.",
 	"segment.index.bytes":                     "Maximum size of an index file.",
 	"segment.jitter.ms":                       "Maximum random time that is subtracted from segment.ms.",
-	"segment.ms":                              "Age at which a new segment begins, even if the active segment is not full.",
+	"segment.ms":                              "Age at which a new segment begins, even if the active segment is not full. With compaction and retention, the default is at most an eighth of retention.ms.",
 	"unclean.leader.election.enable":          "Whether a replica that lacks records may become the leader.",
 }

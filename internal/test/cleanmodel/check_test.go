@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/oncelog/oncelog/batch"
 )
 
 const kafkaCleaned = "../../../testdata/kafka-4.1.2-cleaned/"
@@ -84,6 +86,31 @@ func TestCheck_NamesMistakes(t *testing.T) {
 		c.change(&r)
 		if err := r.check(); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("got %v, want %q", err, c.want)
+		}
+	}
+}
+
+// Only the marker of a commit may go early, only in a pass of oncelog, and only after ten minutes.
+func TestCheck_MarkersOfCommits(t *testing.T) {
+	const tenMinutes = 600_000
+	for _, c := range []struct {
+		isCommit, isOncelog bool
+		later               int64
+		isAllowed           bool
+	}{
+		{true, true, tenMinutes, true},
+		{true, true, tenMinutes - 1, false},
+		{true, false, tenMinutes, false},
+		{false, true, tenMinutes, false},
+	} {
+		marker, err := Decode(batch.AppendMarker(nil, batch.Marker{Producer: batch.Producer{ID: 1}, Commit: c.isCommit}))
+		must(t, err)
+		first := Pass{Below: marker.NextOffset(), Retention: 86_400_000, IsOncelog: c.isOncelog}
+		second := first
+		second.Begin, second.End = c.later, c.later
+		h := History{Written: []*Batch{marker}, Passes: []Pass{first, second}}
+		if err := h.Check(nil); (err == nil) != c.isAllowed {
+			t.Errorf("%+v: %v", c, err)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -26,7 +27,7 @@ func TestCleaner_LeavesWhatKafkaLeft(t *testing.T) {
 					kafkaLeaves(t, dir, &passes[first-1])
 				}
 				for i := first; i < len(passes); i++ {
-					compareWithKafka(t, dir, &passes[i])
+					compareWithKafka(t, dir, &passes[i], first)
 				}
 			})
 		}
@@ -47,8 +48,9 @@ func kafkaLeaves(t *testing.T, dir string, r *Recorded) {
 	must(t, os.WriteFile(filepath.Join(dir, "cleaner-offset-checkpoint"), []byte(points), 0o644))
 }
 
-// compareWithKafka appends what is new in a pass, compacts, and compares the segments.
-func compareWithKafka(t *testing.T, dir string, kafka *Recorded) {
+// compareWithKafka appends what is new in a pass, compacts, and compares the segments. oncelog has made the passes
+// from first on.
+func compareWithKafka(t *testing.T, dir string, kafka *Recorded, first int) {
 	ctx, pass := t.Context(), &kafka.Passes[len(kafka.Passes)-1]
 	now := pass.Begin
 	s, err := oncelog.Open(dir, oncelog.Options{Manual: true, Direct: true, Now: func() time.Time { return time.UnixMilli(now) },
@@ -78,6 +80,10 @@ func compareWithKafka(t *testing.T, dir string, kafka *Recorded) {
 	must(t, s.Close(ctx))
 
 	ours := Recorded{History: kafka.History}
+	ours.Passes = slices.Clone(ours.Passes)
+	for i := first; i < len(ours.Passes); i++ {
+		ours.Passes[i].IsOncelog = true
+	}
 	ours.Found, err = ReadDir(filepath.Join(dir, changelog.String()))
 	must(t, err)
 	must(t, ours.check())

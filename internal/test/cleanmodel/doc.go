@@ -9,7 +9,8 @@
 //     its key has a later record below that limit that is neither aborted nor undecided;
 //   - the newest tombstone of a key is gone only after two passes that are the retention apart,
 //     and after all earlier records of the key;
-//   - the same holds for a marker and the batches of its transaction;
+//   - the same holds for a marker and the batches of its transaction, but oncelog keeps the marker of
+//     a commit for at most ten minutes instead of the retention;
 //   - the last batch of each producer stays, if only as a header.
 //
 // CheckComplete adds what a whole pass must have removed. The tests of this package show that both

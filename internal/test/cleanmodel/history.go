@@ -14,6 +14,7 @@ type Pass struct {
 	Below      int64 // it may look at the offsets below this one
 	Begin, End int64 // its time, ms
 	Retention  int64 // of tombstones and markers, ms
+	IsOncelog  bool  `json:"-"` // the marker of a commit has a retention of at most ten minutes
 	Late       bool  `json:"-"` // the cleaner may count less time than has passed
 	// SetBack is the sum of all steps by which the clock was set back before the pass, in ms. Retention passes
 	// meanwhile, although the clock does not reach the horizon.
@@ -21,6 +22,14 @@ type Pass struct {
 	// Last has the base offsets of the batches that were the last of their producers: see
 	// LastBatches.
 	Last map[int64]bool `json:"-"`
+}
+
+// retention returns the time from the pass to the delete horizon that it gives to a batch, in ms.
+func (p *Pass) retention(b *Batch) int64 {
+	if p.IsOncelog && b.Marker != nil && b.Marker.Commit {
+		return min(p.Retention, 10*60*1000)
+	}
+	return p.Retention
 }
 
 // LastBatches returns the base offset of the batch that has the state of each producer: the last
@@ -94,8 +103,8 @@ func (f *facts) horizons(b *Batch) (least, most int64, reached bool) {
 	for _, p := range f.Passes {
 		if b.BaseOffset < p.Below {
 			reached = reached || p.End+p.SetBack >= due
-			due = min(due, p.Begin+p.SetBack+p.Retention)
-			least, most = min(least, p.Begin+p.Retention), max(most, p.End+p.Retention)
+			due = min(due, p.Begin+p.SetBack+p.retention(b))
+			least, most = min(least, p.Begin+p.retention(b)), max(most, p.End+p.retention(b))
 		}
 	}
 	return least, most, reached

@@ -41,6 +41,8 @@ func TestPlanted_Stories(t *testing.T) {
 		plant.PrepareEarly:          TestTwoPhase_AnswerIsLost,
 		plant.CommittedForgotten:    TestTwoPhase_AnswerIsLost,
 		plant.ZombieKept:            TestTwoPhase_ZombieAtSameLeader,
+		plant.CommitMarkersKept:     TestTable_HoursOfSmallCommits,
+		plant.RowsNeverExpire:       TestTable_RowsExpireOnAllNodes,
 	} {
 		var found *rig.Violation
 		expected = func(v *rig.Violation) { found = v }

@@ -178,7 +178,7 @@ func (s *side) awaitPass(below int64, begin time.Time) []*cleanmodel.Batch {
 	})
 	h := &s.history
 	h.Passes = append(h.Passes, cleanmodel.Pass{Below: below, Begin: begin.UnixMilli(), End: time.Now().UnixMilli(),
-		Retention: s.retention, Last: cleanmodel.LastBatches(h.Written)})
+		Retention: s.retention, IsOncelog: s.name == "oncelog", Last: cleanmodel.LastBatches(h.Written)})
 	found, err := s.stored(below)
 	if err == nil {
 		err = h.Check(found)

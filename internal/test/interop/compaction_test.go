@@ -185,9 +185,10 @@ func must(t *testing.T, err error) {
 func (c *changelogCopy) end() int64 { return c.history.Written[len(c.history.Written)-1].NextOffset() }
 
 // passed notes that a cleaner has made a pass over all that was written, since a time.
-func (c *changelogCopy) passed(begin time.Time) {
+func (c *changelogCopy) passed(begin time.Time, isOncelog bool) {
 	c.history.Passes = append(c.history.Passes, cleanmodel.Pass{
 		Below: c.end(), Begin: begin.UnixMilli(), End: time.Now().UnixMilli(), Retention: c.retention, Last: cleanmodel.LastBatches(c.history.Written),
+		IsOncelog: isOncelog,
 	})
 }
 
@@ -205,7 +206,7 @@ func (s *compaction) oncelogCleans(t *testing.T, round int) {
 	}
 	s.command.run(t, args...)
 	for _, c := range ours {
-		c.passed(begin)
+		c.passed(begin, true)
 	}
 }
 
@@ -222,7 +223,7 @@ func (s *compaction) kafkaCleans(t *testing.T, round int) *truth {
 	})
 	for _, c := range s.copies {
 		if c.cleaners[round] == 'k' {
-			c.passed(begin)
+			c.passed(begin, false)
 		}
 	}
 	observed := b.observeSome(t, fmt.Sprint("compaction-", round), "8")

@@ -224,6 +224,14 @@ var Cleaning = []Bug{
 	CleanedUnsynced, CleanedAhead, SwapUnordered,
 }
 
+// Bugs of the cleaner that show only after hours. The stories of package clustersim find them.
+const (
+	// CommitMarkersKept: the marker of a commit stays for TombstoneAge.
+	CommitMarkersKept Bug = "markers of commits kept like tombstones"
+	// RowsNeverExpire: the cleaner merges segments of all ages although the topic has retention.
+	RowsNeverExpire Bug = "old segment merged with the newest"
+)
+
 // HandOverLost: the journal's lock is released without a check for goroutines that failed to
 // take it, unless something was flushed. Only package stress, which runs in real time, finds
 // it.

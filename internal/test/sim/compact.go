@@ -102,7 +102,7 @@ func (h *history) runCleaner(p *partition, l *log.Log, r cleaner.Request) int64 
 		return -1
 	}
 	p.passes = append(p.passes, cleanmodel.Pass{
-		Begin: h.now, End: h.now, SetBack: h.clockSteps.back, Late: true,
+		Begin: h.now, End: h.now, SetBack: h.clockSteps.back, Late: true, IsOncelog: true,
 		Retention: t.config.TombstoneAge.Milliseconds(), Last: cleanmodel.LastBatches(h.written(p)),
 	})
 	p.cleaning = true

@@ -26,8 +26,8 @@ func newTableRig(t *testing.T, c oncelog.TopicConfig) *rig {
 
 // pass advances the clock in steps that count as running time, and does the store's upkeep after each.
 func (r *rig) pass(d time.Duration) {
-	for ; d > 0; d -= 5 * time.Minute {
-		r.now.Add(min(d, 5*time.Minute).Milliseconds())
+	for ; d > 0; d -= time.Minute {
+		r.now.Add(min(d, time.Minute).Milliseconds())
 		r.Work(r.t.Context())
 	}
 }
