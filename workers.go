@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"regexp"
 	"runtime/debug"
 	"strconv"
 	"strings"
@@ -18,6 +19,10 @@ import (
 // RunPipeline use the same ids after a restart, so that they find the transactions that a crash has left.
 type workerIDs string
 
+// ownIDs matches the transactional ids of Store.Transact, pools and pipelines, which include those of timers. It does not
+// match those of package sqltx, because the program chooses them.
+var ownIDs = regexp.MustCompile(`(?s)^oncelog-(transact|pool-.+|pipeline-.+)-(0|[1-9][0-9]*)$`)
+
 func newWorkerIDs(kind, group string) workerIDs {
 	return workerIDs("oncelog-" + kind + "-" + group + "-")
 }
@@ -25,8 +30,8 @@ func newWorkerIDs(kind, group string) workerIDs {
 // nth returns the id of a worker.
 func (ids workerIDs) nth(n int) string { return string(ids) + strconv.Itoa(n) }
 
-// ongoing returns the ids that have an ongoing transaction. If a crash has left it and fewer workers run now, it would
-// hold back all readers until it times out.
+// ongoing returns the ids that have an ongoing transaction. Open or an earlier call may have failed to abort it.
+// If fewer workers run now, it would hold back all readers until it times out.
 func (ids workerIDs) ongoing(s *Store) (found []string) {
 	for _, d := range s.Transactions().List(txn.Filter{States: []txn.State{txn.Ongoing}}) {
 		number, hasPrefix := strings.CutPrefix(d.TransactionalID, string(ids))

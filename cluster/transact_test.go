@@ -12,8 +12,8 @@ import (
 	"github.com/oncelog/oncelog/txn"
 )
 
-// TestLead_Transact: the lead moves during a call of Store.Transact. The next leader has aborted its transaction by
-// the time that it serves.
+// TestLead_Transact: the lead moves during a call of Store.Transact, and during transactions with the ids of a pipeline and
+// a pool. The next leader has aborted them by the time that it serves.
 func TestLead_Transact(t *testing.T) {
 	t.Parallel()
 	nodes := openShop(t)
@@ -41,6 +41,9 @@ func TestLead_Transact(t *testing.T) {
 					if err == nil {
 						_, err = ack.Wait(ctx)
 					}
+					if err == nil && !wasStuck.Load() {
+						err = errors.Join(leaveBill(ctx, store, "oncelog-pipeline-g-0"), leaveBill(ctx, store, "oncelog-pool-g-0"))
+					}
 					if err == nil && !wasStuck.Swap(true) {
 						stuck <- int32(i)
 						<-ctx.Done()
@@ -67,4 +70,21 @@ func TestLead_Transact(t *testing.T) {
 	if bills := slices.Compact(<-results); !slices.Equal(bills, []string{"committed"}) {
 		t.Errorf("the bills are %q", bills)
 	}
+}
+
+// leaveBill begins a transaction whose record is in the log.
+func leaveBill(ctx context.Context, store *oncelog.Store, id string) error {
+	p, err := store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: id})
+	if err != nil {
+		return err
+	}
+	tx, err := p.Begin(ctx)
+	if err != nil {
+		return err
+	}
+	ack, err := tx.Send(ctx, "bills", oncelog.Message{Value: []byte("left")})
+	if err == nil {
+		_, err = ack.Wait(ctx)
+	}
+	return err
 }

@@ -2,6 +2,7 @@ package txn
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"regexp"
@@ -217,4 +218,24 @@ func (c *Coordinator) Abort(ctx context.Context, id string) error {
 		return fmt.Errorf("%w: the transaction of %q ended before it was aborted", ErrInvalidState, id)
 	}
 	return unsure(c.wait(ctx, []position{at}, log.DurabilityDefault))
+}
+
+// AbortAll aborts the ongoing transactions of the ids that match, except prepared ones, and returns their number. It waits
+// for all decisions at once, so that they share a flush. An id that fails does not keep it from aborting the others.
+func (in inside) AbortAll(ctx context.Context, ids *regexp.Regexp) (aborted int, failures error) {
+	c := in.c
+	var decisions []position
+	for d := range c.All(Filter{States: []State{Ongoing}, Pattern: ids}) {
+		var at position
+		err := c.usable(ctx, d.TransactionalID)
+		if err == nil {
+			at, err = c.fence(ctx, d.TransactionalID, EventFenced)
+		}
+		if err != nil {
+			failures = errors.Join(failures, fmt.Errorf("abort the transaction of %q: %w", d.TransactionalID, err))
+		} else if at.log != nil {
+			decisions = append(decisions, at)
+		}
+	}
+	return len(decisions), errors.Join(failures, c.wait(ctx, decisions, log.DurabilityDefault))
 }
