@@ -28,6 +28,7 @@ import (
 type Groups struct {
 	store   *Store
 	offsets *offsets.Store
+	waiting waitingLines // of Ack.WaitHandled
 
 	mu      sync.Mutex           // leaf
 	readers map[subscription]int // open ones
@@ -189,36 +190,6 @@ func (g *Groups) Fetch(ctx context.Context, dst []OffsetCommitted, group string,
 		return dst, err
 	}
 	return g.offsets.Fetch(ctx, dst, group, partitions, offsets.FetchOptions{RequireStable: stable})
-}
-
-// until calls isDone again whenever the offsets of a group or the partitions of the store may have changed, until it returns
-// true or an error. It watches the group's log as a reader does, so a commit does nothing for it.
-func (g *Groups) until(ctx context.Context, group string, isDone func() (bool, error)) error {
-	c := g.store.catalog
-	var watch log.Watch
-	defer watch.Stop()
-	changed := make(chan int, 1)
-	for {
-		layout := c.LayoutChanged() // The log of the group may not exist yet.
-		if tp, err := c.StatePartitionOf(topic.ConsumerOffsets, group); err == nil {
-			if l, err := c.StateLog(tp); err == nil { // isDone gets these errors too.
-				watch.Start(l, log.FrontierHighWatermark, l.Frontiers().HighWatermark, changed, 0)
-			}
-		}
-		if done, err := isDone(); done || err != nil {
-			return err
-		}
-		select {
-		case <-changed:
-		case <-layout:
-		case <-g.store.participants.Term().Done():
-			return ErrNotLeader
-		case <-c.Background().Done():
-			return ErrClosed
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
 }
 
 // unstableError is an ErrUnstable that names the transactional ids whose transactions have the pending offsets.
