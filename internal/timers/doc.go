@@ -8,6 +8,7 @@
 //
 // Tick fires up to the time before which the worker has handled all records of the input, and never up to the present
 // time. So a cancellation that was appended before its timer's time has taken effect by then, however late it commits.
+// At the limit, Accept also fires up to the time at which its record was appended, so the input has LogAppendTime.
 // The table also has the position in the input, because a deleted or reset offset would deliver old timers again.
 //
 // No record may stop the timers, because it would do so after each restart too. A refused Send ends a pipeline, so each

@@ -16,8 +16,11 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
+// PendingSuffix follows the name of an input in that of its table.
+const PendingSuffix = ".pending"
+
 // Topics returns the names of an input, its table and its dead letters.
-func Topics(input string) []string { return []string{input, input + ".pending", input + ".failed"} }
+func Topics(input string) []string { return []string{input, input + PendingSuffix, input + ".failed"} }
 
 // Check returns an error if timers can never run with these options.
 func Check(input, to string, pendingMax int) error {
@@ -64,13 +67,24 @@ func (t *Timers) rules(of *target) (*log.Config, error) {
 
 // check returns an error if the topics cannot keep the promises of timers. They can change at any time.
 func (t *Timers) check() error {
+	if err := t.checkOwn(); err != nil {
+		return err
+	}
+	_, err := t.rules(&t.to)
+	return err
+}
+
+// checkOwn is check without the destination.
+func (t *Timers) checkOwn() error {
 	input, err := t.rules(&t.input)
 	if err != nil {
 		return err
 	}
 	if n := t.Catalog.Total(t.Topic); n > 1 {
 		return fmt.Errorf("%w: the input has %d partitions, but a cancellation must follow its timer in one; "+
-			"delete the topic and create it with one partition, which keeps the pending timers", catalog.ErrInvalidConfig, n)
+			"its records from the offsets of group %q on are the only copy of their timers, so copy them to another topic first; "+
+			"then replace the input by one with one partition, which keeps the pending timers, and send the copies to it",
+			catalog.ErrInvalidConfig, n, Group(t.Topic))
 	}
 	if input.Compact {
 		return fmt.Errorf("%w: the input is compacted, which would remove timers with equal keys; turn that off (cleanup.policy=delete)",
@@ -80,8 +94,7 @@ func (t *Timers) check() error {
 		return fmt.Errorf("%w: topic %q has the pending timers, so it must be compacted and have no retention (cleanup.policy=compact)",
 			catalog.ErrInvalidConfig, t.pendingName)
 	}
-	_, err = t.rules(&t.to)
-	return err
+	return nil
 }
 
 const (
@@ -90,9 +103,18 @@ const (
 	letterRoom    = 4 << 10  // more than the headers of a dead letter add to a record
 )
 
-// Prepare checks the input and the destination, and creates the other two topics if they are missing.
+// Prepare checks the input and the destination, and creates the other two topics if they are missing. The input gets
+// LogAppendTime even while the destination is missing, because a backlog grows then.
 func (t *Timers) Prepare() error {
-	if err := t.check(); err != nil {
+	if err := t.checkOwn(); err != nil {
+		return err
+	}
+	if hook.LiveConfig(t.input.log).Timestamps != batch.LogAppendTime {
+		if err := t.Stamp(); err != nil {
+			return fmt.Errorf("set LogAppendTime for the input: %w", err)
+		}
+	}
+	if _, err := t.rules(&t.to); err != nil {
 		return err
 	}
 	// A load reads the tombstones too, so they go soon. A lookup reads from the last index entry on.

@@ -722,6 +722,125 @@ func TestTimers_PendingMax(t *testing.T) {
 	})
 }
 
+// Half of the limit is pending at any time, but the backlog has ten times the limit.
+func TestTimers_BacklogAboveLimit(t *testing.T) {
+	befores := map[string]func(*timerBed){
+		"first call": func(*timerBed) {},
+		"stop":       func(b *timerBed) { b.start(); b.stop() },
+		"missing destination": func(b *timerBed) {
+			wantIs(b.t, b.RunTimers(b.t.Context(), oncelog.TimerOptions{Topic: "later", To: "missing"}), oncelog.ErrUnknownPartition)
+		},
+	}
+	for name, before := range befores {
+		for _, skew := range []time.Duration{-time.Hour, 0, time.Hour} {
+			t.Run(fmt.Sprint(name, " ", skew), func(t *testing.T) {
+				withTimerBed(t, oncelog.Options{}, func(t *testing.T, b *timerBed) {
+					b.limit = 10
+					before(b)
+					if isStamped := must(b.Topic("later")).Config.Timestamps == batch.LogAppendTime; isStamped == (name == "first call") {
+						t.Errorf("the input has LogAppendTime: %v", isStamped)
+					}
+					names := jobNames(100)
+					for _, name := range names {
+						m := b.in(5*time.Second, name, "")
+						m.Timestamp = b.now().Add(skew)
+						b.send(m)
+						b.pass(time.Second)
+					}
+					b.start()
+					b.wantDue(names[:96]...)
+					b.pass(5 * time.Second)
+					b.wantDue(names...)
+					b.wantCounts(0, 100, 0)
+				})
+			})
+		}
+	}
+}
+
+// An ongoing transaction at the end of the backlog prevents each tick, so only the limit fires timers.
+func TestTimers_BacklogKeepsLimit(t *testing.T) {
+	withTimerBed(t, oncelog.Options{}, func(t *testing.T, b *timerBed) {
+		b.limit = 3
+		b.start()
+		b.stop()
+		names := jobNames(10)
+		for _, name := range names {
+			b.send(b.in(time.Second, name, name))
+			b.pass(time.Second)
+		}
+		b.begin(oncelog.CancelTimer("unknown"))
+		b.start()
+		b.wantDue(names[:7]...)
+		b.wantCounts(3, 7, 0)
+	})
+}
+
+// The limit is reached before a cancellation and an earlier timer are read. Their writer's clock is ahead, and it commits late.
+func TestTimers_CancellationBehindLimit(t *testing.T) {
+	for _, hasRun := range []bool{false, true} {
+		withTimerBed(t, oncelog.Options{}, func(t *testing.T, b *timerBed) {
+			b.limit = 2
+			if hasRun {
+				b.start()
+				b.stop()
+			}
+			ahead := func(m oncelog.Message) oncelog.Message {
+				m.Timestamp = b.now().Add(time.Minute)
+				return m
+			}
+			b.send(ahead(b.in(2*time.Second, "cancelled", "a")), ahead(b.in(3*time.Second, "second", "")), ahead(b.in(4*time.Second, "third", "")))
+			tx := b.begin(ahead(oncelog.CancelTimer("a")), ahead(b.in(time.Second, "first", "")))
+			b.pass(10 * time.Second)
+			b.start()
+			b.wantDue()
+			check(tx.Commit(t.Context()))
+			b.pass(time.Second)
+			b.wantDue("first", "second", "third")
+		})
+	}
+}
+
+func TestTimers_OverdueHaveALimit(t *testing.T) {
+	sample.Slow(t)
+	withTimerBed(t, oncelog.Options{}, func(t *testing.T, b *timerBed) {
+		b.limit = 10
+		for range 250_013 {
+			must(b.writer.Send(t.Context(), "later", b.in(0, "", "")))
+		}
+		b.send()
+		b.begin(oncelog.CancelTimer("unknown")) // It prevents each tick.
+		b.start()
+		b.wantCounts(250_010, 0, 3)
+	})
+}
+
+func TestTimers_DelayOfUnreadTimers(t *testing.T) {
+	withTimerBed(t, oncelog.Options{}, func(t *testing.T, b *timerBed) {
+		wantDelay := func(when string, least, most time.Duration) {
+			t.Helper()
+			if delay := b.Metrics().TimerDelay; delay < least || delay > most {
+				t.Errorf("%s, the delay is %v, want %v to %v", when, delay, least, most)
+			}
+		}
+		b.start()
+		for _, step := range []time.Duration{0, time.Hour, -2 * time.Hour} {
+			b.step.Add(int64(step))
+			wantDelay("at a step of the clock", 0, 0)
+			b.pass(10900 * time.Millisecond)
+			wantDelay("with an idle input", 0, 0)
+		}
+		tx := b.begin(oncelog.CancelTimer("unknown"))
+		b.send(b.in(0, "hidden", ""))
+		b.pass(30 * time.Second)
+		wantDelay("behind a transaction", 28*time.Second, 30*time.Second)
+		check(tx.Abort(t.Context()))
+		b.pass(time.Second)
+		b.wantDue("hidden")
+		wantDelay("after the transaction", 0, 0)
+	})
+}
+
 func TestTimers_Refusals(t *testing.T) {
 	withTimerBed(t, oncelog.Options{}, func(t *testing.T, b *timerBed) {
 		ctx := t.Context()
@@ -771,7 +890,7 @@ func TestTimers_InputChanges(t *testing.T) {
 		b.send(b.in(time.Minute, "a", ""), b.in(time.Minute, "cancelled", "x"))
 		check(b.AddPartitions(ctx, "later", 2))
 		b.pass(time.Second)
-		wantMentions(t, b.end(), "2 partitions", "keeps the pending timers")
+		wantMentions(t, b.end(), "2 partitions", "only copy", "copy them to another topic first", "keeps the pending timers")
 
 		// The new input has more records than the position in the old one.
 		check(errors.Join(b.DeleteTopic(ctx, "later"), b.CreateTopic(ctx, "later", oncelog.TopicConfig{})))

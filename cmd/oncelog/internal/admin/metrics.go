@@ -152,7 +152,7 @@ func (e exposition) store(c *counters) {
 	e.number("oncelog_timers_fired_total", counter, "Timers that were delivered.", float64(m.TimersFired))
 	e.number("oncelog_timers_failed_total", counter, "Timers that became dead letters.", float64(m.TimersFailed))
 	e.number("oncelog_timers_delay_seconds", gauge,
-		"How long the oldest due timer has waited. While the timers start or have failed, at least the time for which none could fire.", m.TimerDelay.Seconds())
+		"How long the oldest due timer has waited. While the timers start, have failed or are stuck in their input, at least about the time for which none could fire.", m.TimerDelay.Seconds())
 	e.number("oncelog_appends_refused", gauge, "1 while all records are refused: the disk is full, or the journal has failed.", oneIf(m.Full || m.JournalErr != nil))
 	if m.FreeBytes >= 0 {
 		e.number("oncelog_disk_free_bytes", gauge, "Free space on the data directory's disk.", float64(m.FreeBytes))
