@@ -165,7 +165,7 @@ func (c *call) alterTopic(a *alteration, validateOnly bool) error {
 		if err != nil {
 			return err
 		}
-		return s.Replace(texts, d)
+		return c.replaceConfigs(s, texts, c.heldTimerConfigs(a.name, s))
 	}
 	info, absent := c.store.Topic(a.name)
 	if absent == nil && !validateOnly {

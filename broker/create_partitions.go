@@ -55,6 +55,8 @@ func (c *call) checkGrowth(t *kmsg.CreatePartitionsRequestTopic, most int) (adde
 	case added <= 0:
 		return 0, refusal.New(errorcode.InvalidPartitions,
 			fmt.Sprintf("the new partition count must be above the current one, which is %d, but it is %d", info.Total, t.Count))
+	case c.options.isTimerInput(t.Topic):
+		return 0, refusal.New(errorcode.InvalidPartitions, oneInputPartition)
 	case t.Assignment != nil && len(t.Assignment) != added:
 		return 0, errAssignment
 	case added > most:

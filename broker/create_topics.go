@@ -68,6 +68,8 @@ func (c *call) partitionsOf(t *kmsg.CreateTopicsRequestTopic) int {
 	switch {
 	case len(t.ReplicaAssignment) > 0:
 		return len(t.ReplicaAssignment)
+	case t.NumPartitions == -1 && c.options.isTimerInput(t.Topic):
+		return 1
 	case t.NumPartitions == -1:
 		return c.options.Partitions
 	}
@@ -165,7 +167,8 @@ func (c *call) requested(t *kmsg.CreateTopicsRequestTopic) (s topicconfig.Settin
 		}
 		texts[x.Name] = *x.Value
 	}
-	err = cmp.Or(s.Replace(texts, c.defaults()), c.topology.checkInSync(texts[minInSync]), c.checkSettings(t.Topic, oncelog.TopicConfig{}, &s))
+	err = cmp.Or(c.replaceConfigs(&s, texts, c.options.timerConfigs(t.Topic)), c.topology.checkInSync(texts[minInSync]),
+		c.checkSettings(t.Topic, oncelog.TopicConfig{}, &s))
 	if err != nil {
 		return s, err
 	}
@@ -191,6 +194,8 @@ func (c *call) requested(t *kmsg.CreateTopicsRequestTopic) (s topicconfig.Settin
 	case n < 1:
 		return s, refusal.New(errorcode.InvalidPartitions,
 			fmt.Sprintf("%d partitions are not possible: a topic has one at least", n))
+	case n > 1 && c.options.isTimerInput(t.Topic):
+		return s, refusal.New(errorcode.PolicyViolation, oneInputPartition)
 	case s.Factor > brokers && !c.options.AnyReplication:
 		return s, refusal.New(errorcode.InvalidReplicationFactor,
 			fmt.Sprintf("replication factor %d is not possible: the number of brokers is %d; "+

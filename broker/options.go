@@ -69,9 +69,10 @@ type Options struct {
 	// cannot be created, the broker logs the error.
 	Declared []DeclaredTopic
 	// Timers lists the timers that the broker runs, in a cluster on the leader; see oncelog.Store.RunTimers. It creates a
-	// missing input with one partition, and starts the timers again after an error. Unless an input has a retention.ms
-	// of its own, it keeps its records until the timers have handled them. A client that may write an input can
-	// thereby write its destination. Limits.StateBytes lowers the default of PendingMax.
+	// missing input, and starts the timers again after an error. No client can give an input several partitions,
+	// compaction or CreateTime. Unless an input has a retention.ms of its own, it keeps its records until the timers have
+	// handled them. A client that may write an input can thereby write its destination.
+	// Limits.StateBytes lowers the default of PendingMax.
 	Timers []oncelog.TimerOptions
 	// KeepTopics refuses to delete topics, as delete.topic.enable=false does in Kafka.
 	KeepTopics bool

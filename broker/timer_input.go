@@ -7,9 +7,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/store/catalog"
@@ -26,6 +29,8 @@ const (
 	ownInput     = "oncelog.timers"         // The broker has created it, and deletes handled records at its next check.
 	adoptedInput = "oncelog.timers.adopted" // It existed before, and keeps handled records for the default retention.
 )
+
+const oneInputPartition = "the topic is an input of timers (oncelog.timers), which has one partition; for more, add another input"
 
 func isManagedInput(c *oncelog.TopicConfig) bool {
 	return (c.Extra == ownInput || c.Extra == adoptedInput) && c.RetentionAge == 0
@@ -53,9 +58,50 @@ func changeManagedInput(c *oncelog.TopicConfig, s *topicconfig.Settings, change 
 	return nil
 }
 
+func (o *Options) isTimerInput(name string) bool {
+	return slices.ContainsFunc(o.Timers, func(t oncelog.TimerOptions) bool { return t.Topic == name })
+}
+
+// timerConfigs returns the settings that timers need in their input or their table, and nil for any other topic.
+func (o *Options) timerConfigs(name string) map[string]string {
+	if o.isTimerInput(name) {
+		return map[string]string{"cleanup.policy": "delete", "message.timestamp.type": "LogAppendTime"}
+	}
+	if input, isTable := strings.CutSuffix(name, timers.PendingSuffix); isTable && o.isTimerInput(input) {
+		return map[string]string{"cleanup.policy": "compact"}
+	}
+	return nil
+}
+
+// heldTimerConfigs returns those of timerConfigs that are in effect. Only a client's explicit request corrects the others,
+// because a change of the cleanup policy can delete records.
+func (r *role) heldTimerConfigs(name string, s *topicconfig.Settings) map[string]string {
+	held := r.options.timerConfigs(name)
+	maps.DeleteFunc(held, func(key, value string) bool { return s.Values(topicconfig.Find(key), r.defaults())[0].Text != value })
+	return held
+}
+
+// replaceConfigs is Settings.Replace, except that it adds the settings that timers need, and refuses other values for them.
+func (r *role) replaceConfigs(s *topicconfig.Settings, texts, needed map[string]string) error {
+	for key, value := range needed {
+		if _, isSet := texts[key]; !isSet {
+			texts[key] = value
+		}
+	}
+	if err := s.Replace(texts, r.defaults()); err != nil {
+		return err
+	}
+	for key, value := range needed {
+		if s.Configs[key] != value {
+			return refusal.New(errorcode.PolicyViolation, fmt.Sprintf("the topic belongs to timers (oncelog.timers), which need %s=%s", key, value))
+		}
+	}
+	return nil
+}
+
 // timerInput returns the declaration of an input. The broker's defaults may have several partitions or compaction.
 func (o *Options) timerInput(name string) DeclaredTopic {
-	t := DeclaredTopic{Name: name, Configs: map[string]string{"cleanup.policy": "delete"}}
+	t := DeclaredTopic{Name: name, Configs: o.timerConfigs(name)}
 	if i := slices.IndexFunc(o.Declared, func(d DeclaredTopic) bool { return d.Name == name }); i >= 0 {
 		maps.Copy(t.Configs, o.Declared[i].Configs)
 		t.Partitions = o.Declared[i].Partitions
@@ -64,7 +110,7 @@ func (o *Options) timerInput(name string) DeclaredTopic {
 	return t
 }
 
-// prepareTimerInput creates an input unless it exists, and takes the default retention from it.
+// prepareTimerInput creates an input unless it exists, and makes it independent of the defaults that would harm it.
 func (r *role) prepareTimerInput(ctx context.Context, name string) error {
 	mark := adoptedInput
 	if _, found := r.store.TopicConfig(name); !found {
@@ -74,19 +120,27 @@ func (r *role) prepareTimerInput(ctx context.Context, name string) error {
 		}
 		mark = ownInput
 	}
-	if info, err := r.store.Topic(name); err != nil || !inheritsRetention(&info) {
+	if info, err := r.store.Topic(name); err != nil || !r.inheritsDefaults(&info) {
 		return err
 	}
 	return r.store.ChangeTopic(ctx, name, func(c *oncelog.TopicConfig) error {
 		info, err := r.store.Topic(name)
-		if err != nil || !inheritsRetention(&info) { // A client has changed it meanwhile.
+		if err != nil || !r.inheritsDefaults(&info) { // A client has changed it meanwhile.
 			return err
 		}
 		s := settingsOf(&info)
-		liftRetention(&s)
-		c.Extra = cmp.Or(c.Extra, mark)
+		maps.Copy(s.Configs, r.heldTimerConfigs(name, &s))
+		if inheritsRetention(&info) {
+			liftRetention(&s)
+			c.Extra = cmp.Or(c.Extra, mark)
+		}
 		return s.Apply((*topicconfig.Config)(c), r.defaults())
 	})
+}
+
+// inheritsDefaults reports whether a default of the broker deletes the records of an input, or could begin to compact it.
+func (r *role) inheritsDefaults(t *oncelog.TopicInfo) bool {
+	return inheritsRetention(t) || (t.Config.Cleanup == oncelog.CleanupDelete && settingsOf(t).Configs["cleanup.policy"] == "")
 }
 
 // inheritsRetention reports whether a default of the broker deletes the records of a topic.
