@@ -14,7 +14,12 @@ const (
 	TimersIgnoreClockBack Bug = "timers ignore a clock that is set back"
 	// TimersForgetSerials: each call numbers its timers from one.
 	TimersForgetSerials Bug = "serials of timers begin again"
+	// TimersMakeNoRoom: at the limit, the timers that are due stay until the end of the backlog.
+	TimersMakeNoRoom Bug = "timers make no room at their limit"
+	// TimersTrustWriters: at the limit, timers fire up to a timestamp that a producer has set.
+	TimersTrustWriters Bug = "timers trust the timestamps of producers"
 )
 
 // Timers lists these bugs.
-var Timers = []Bug{TimersFireByClock, TimersDeleteLater, TimersReadUncommitted, TimersTrustOffsets, TimersIgnoreClockBack, TimersForgetSerials}
+var Timers = []Bug{TimersFireByClock, TimersDeleteLater, TimersReadUncommitted, TimersTrustOffsets, TimersIgnoreClockBack, TimersForgetSerials,
+	TimersMakeNoRoom, TimersTrustWriters}

@@ -22,11 +22,14 @@ var (
 	runner = rig.NewRunner(flag.CommandLine, "schedulesim", run, (*counts).add)
 	// running is the test that uses runner. Package synctest needs it.
 	running *testing.T
-	// tornStarts is the sum of that count over all histories.
-	tornStarts atomic.Int64
+	// tornStarts and backlogs are the sums of the next two counts over all histories.
+	tornStarts, backlogs atomic.Int64
 )
 
-const torn = "starts with an ongoing transaction in the table"
+const (
+	torn      = "starts with an ongoing transaction in the table"
+	overLimit = "backlogs above PendingMax"
+)
 
 func TestHistories(t *testing.T) {
 	sample.Slow(t)
@@ -36,6 +39,9 @@ func TestHistories(t *testing.T) {
 	isReplay := flag.Lookup("schedulesim.seed").Value.String() != "0"
 	if !isReplay && tornStarts.Load() == 0 {
 		t.Error("no crash has left an ongoing transaction in the table")
+	}
+	if !isReplay && backlogs.Load() == 0 {
+		t.Error("no backlog was above PendingMax")
 	}
 }
 
@@ -58,6 +64,7 @@ type history struct {
 	seed    uint64
 	rng     *rand.Rand // only for the goroutine of play
 	options oncelog.Options
+	timers  oncelog.TimerOptions
 	mem     *vfs.Mem // of the next or the present life
 
 	mu        sync.Mutex // guards the rest
@@ -78,6 +85,7 @@ func run(seed uint64, _ bool) (counts, *rig.Violation) {
 		synctest.Test(running, func(*testing.T) { stopped = rig.Guard(seed, new([]string), h.play) })
 	})
 	tornStarts.Add(int64(h.counts[torn]))
+	backlogs.Add(int64(h.counts[overLimit]))
 	for _, v := range []*rig.Violation{h.violation, stopped, leaked} {
 		if v != nil {
 			v.Trace = h.trace
@@ -154,6 +162,10 @@ func (h *history) play() {
 		h.options.JournalBytes = 1 << 20
 		h.options.TailBytes = 256 << 10
 	}
+	h.timers = oncelog.TimerOptions{Topic: "later", To: "due"}
+	if h.seed%2 == 0 { // Without a stop, about 25 timers are pending.
+		h.timers.PendingMax = 3 + h.rng.IntN(30)
+	}
 	for range 2 + h.rng.IntN(3) {
 		h.live((*life).work)
 	}
@@ -170,6 +182,6 @@ func (l *life) drain() {
 	l.stepClock(24 * time.Hour)
 	ctx, cancel := context.WithTimeout(l.ctx, 1500*time.Millisecond)
 	defer cancel()
-	l.must(l.store.RunTimers(ctx, timerOptions))
+	l.must(l.store.RunTimers(ctx, l.timers))
 	l.check()
 }

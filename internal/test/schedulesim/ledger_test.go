@@ -14,6 +14,7 @@ type request struct {
 	number int
 	id     string
 	at     int64 // in ms; 0: it cancels
+	madeAt int64 // before it was sent, in ms
 
 	// appendedBy is the highest time that the clock had shown when the request was known to be in the log; 0: unknown.
 	appendedBy     int64
@@ -23,6 +24,7 @@ type request struct {
 	isStored   bool
 	hasOrder   bool
 	deliveries int
+	letters    int
 }
 
 func (r *request) wasAppendedBefore(at int64) bool { return r.appendedBy != 0 && r.appendedBy < at }
@@ -45,12 +47,14 @@ func (l *life) check() {
 		stored = append(stored, r)
 	})
 	l.read("orders", func(r *request, _ *oncelog.Record) { r.hasOrder = true })
+	l.read("later.failed", func(r *request, _ *oncelog.Record) { r.letters++ })
 	l.checkDestination()
+	l.checkLetters(stored)
 	for _, r := range l.requests {
 		switch {
-		case r.isStored != r.hasOrder, r.isAcknowledged && !r.isStored, r.deliveries > 0 && !r.isStored:
+		case r.isStored != r.hasOrder, r.isAcknowledged && !r.isStored, r.deliveries+r.letters > 0 && !r.isStored:
 			l.failf("not atomic: %+v", *r)
-		case r.deliveries > 1:
+		case r.deliveries+r.letters > 1:
 			l.failf("delivered twice: %+v", *r)
 		}
 	}
@@ -63,8 +67,8 @@ func (l *life) check() {
 		switch {
 		case r.at == 0 && r.deliveries > 0:
 			l.failf("a cancellation was delivered: %+v", *r)
-		case r.at == 0:
-		case next == nil && r.deliveries == 0:
+		case r.at == 0, r.letters > 0:
+		case (next == nil || next.letters > 0) && r.deliveries == 0:
 			l.failf("lost: %+v", *r)
 		case next == nil:
 			l.count("timers that had to fire")
@@ -76,8 +80,29 @@ func (l *life) check() {
 			l.count("cancelled or replaced late")
 		}
 	}
-	l.read("later.failed", func(r *request, _ *oncelog.Record) { l.failf("a dead letter: %+v", *r) })
 	l.must(nil)
+}
+
+// checkLetters demands that a dead letter would have found the limit reached even if the timers had never been behind.
+func (l *life) checkLetters(stored []*request) {
+	var waiting []*request // if no timer had ever fired
+	for _, r := range stored {
+		if r.letters == 0 {
+			waiting = slices.DeleteFunc(waiting, func(w *request) bool { return r.id != "" && w.id == r.id })
+			waiting = append(waiting, r)
+			continue
+		}
+		l.count("dead letters")
+		pending := 0
+		for _, w := range waiting {
+			if w.at > r.madeAt {
+				pending++
+			}
+		}
+		if limit := l.timers.PendingMax; limit == 0 || pending < limit || r.at <= r.madeAt {
+			l.failf("a needless dead letter, with %d timers pending and the limit %d: %+v", pending, limit, *r)
+		}
+	}
 }
 
 func (l *life) checkDestination() {

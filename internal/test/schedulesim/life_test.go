@@ -22,9 +22,8 @@ import (
 )
 
 var (
-	timerOptions = oncelog.TimerOptions{Topic: "later", To: "due"}
-	pending      = oncelog.TopicPartition{Topic: "later.pending"}
-	writerIDs    = []string{"a", "b"}
+	pending   = oncelog.TopicPartition{Topic: "later.pending"}
+	writerIDs = []string{"a", "b"}
 )
 
 // life is the time from one Open to the end of its process.
@@ -190,6 +189,10 @@ func (l *life) work() {
 		time.Sleep(time.Duration(l.rng.IntN(30)) * time.Millisecond)
 		switch n := l.rng.IntN(20); {
 		case l.isDamaged.Load():
+		case n < 3 && l.timers.PendingMax > 0: // The ledger cannot judge a dead letter if the clock goes back.
+			stop()
+			l.gatherBacklog()
+			stop = l.startTimers()
 		case n < 2:
 			l.note("steps of the clock")
 			l.stepClock(time.Duration(l.rng.IntN(100)-40) * time.Millisecond)
@@ -211,6 +214,24 @@ func (l *life) work() {
 	}
 }
 
+// gatherBacklog lets the writers go on while the timers are stopped. Sometimes the input keeps their timestamps meanwhile.
+func (l *life) gatherBacklog() {
+	if l.rng.IntN(3) == 0 {
+		l.note("backlogs with the timestamps of their writers")
+		l.explain("change the input", l.store.ChangeTopic(l.ctx, "later", func(c *oncelog.TopicConfig) error {
+			c.Timestamps = batch.CreateTime
+			return nil
+		}))
+	}
+	var before, after int
+	l.promise(func() { before = len(l.requests) })
+	time.Sleep(time.Duration(50+l.rng.IntN(200)) * time.Millisecond)
+	l.promise(func() { after = len(l.requests) })
+	if after-before > 4*l.timers.PendingMax { // About a third of the requests are committed timers without an id.
+		l.note(overLimit)
+	}
+}
+
 func ignore(err, harmless error) error {
 	if errors.Is(err, harmless) {
 		return nil
@@ -224,7 +245,7 @@ func (l *life) startTimers() (stop func()) {
 	ended := make(chan struct{})
 	l.goroutines.Go(func() {
 		defer close(ended)
-		l.explain("run the timers", ignore(l.store.RunTimers(ctx, timerOptions), txn.ErrProducerFenced))
+		l.explain("run the timers", ignore(l.store.RunTimers(ctx, l.timers), txn.ErrProducerFenced))
 	})
 	synctest.Wait()
 	return func() {
@@ -256,7 +277,7 @@ func (l *life) newRequests() (some []*request) {
 	now := l.now().UnixMilli()
 	l.promise(func() {
 		for range 1 + rand.IntN(8) {
-			r := &request{number: len(l.requests), at: (now - 10 + rand.Int64N(90)) / 5 * 5}
+			r := &request{number: len(l.requests), madeAt: now, at: (now - 10 + rand.Int64N(90)) / 5 * 5}
 			kind := rand.IntN(10)
 			if kind >= 4 {
 				r.id = fmt.Sprint(rand.IntN(25))
@@ -301,6 +322,7 @@ func (l *life) write(id string) {
 func (l *life) fill(ctx context.Context, producer *oncelog.Producer, tx *oncelog.Txn, some []*request) error {
 	for _, r := range some {
 		m := r.message()
+		m.Timestamp = l.now().Add(time.Duration(int(l.seed%3)-1) * time.Minute) // The writers' clock is behind, right or ahead.
 		_, errTimer := tx.Send(ctx, "later", m)
 		_, errOrder := tx.Send(ctx, "orders", oncelog.Message{Value: m.Value})
 		if err := errors.Join(errTimer, errOrder); err != nil {

@@ -18,6 +18,8 @@ func TestPlanted(t *testing.T) {
 		plant.TimersTrustOffsets:    "delivered twice",
 		plant.TimersIgnoreClockBack: "early",
 		plant.TimersForgetSerials:   "lost",
+		plant.TimersMakeNoRoom:      "a needless dead letter",
+		plant.TimersTrustWriters:    "out of order",
 		plant.TimersReadUncommitted: "lost",
 	}
 	runner.FindBugs(t, plant.Timers, func(_ *testing.T, bug plant.Bug) rig.Search {
