@@ -25,7 +25,7 @@ func runDeadlines(ctx context.Context, store *oncelog.Store) error {
 
 func placeWithDeadline(ctx context.Context, store *oncelog.Store, id string, items []byte) error {
 	return store.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error {
-		if _, err := tx.Send(ctx, "orders", oncelog.Message{Key: []byte(id), Value: items}); err != nil {
+		if _, err := tx.Send(ctx, "commands", oncelog.Message{Key: []byte(id), Value: items}); err != nil {
 			return err
 		}
 		expire := oncelog.Message{Key: []byte(id), Value: []byte("expire")}
@@ -36,6 +36,9 @@ func placeWithDeadline(ctx context.Context, store *oncelog.Store, id string, ite
 
 func payInTime(ctx context.Context, store *oncelog.Store, id string) error {
 	return store.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error {
+		if _, err := tx.Send(ctx, "commands", oncelog.Message{Key: []byte(id), Value: []byte("paid")}); err != nil {
+			return err
+		}
 		_, err := tx.Send(ctx, "later", oncelog.CancelTimer(id))
 		return err
 	})
@@ -76,12 +79,12 @@ func TestTimersGuide_Deadline(t *testing.T) {
 	withTimerBed(t, oncelog.Options{}, func(t *testing.T, b *timerBed) {
 		ctx, stop := context.WithTimeout(t.Context(), 31*time.Minute)
 		defer stop()
-		check(errors.Join(b.CreateTopic(ctx, "orders", oncelog.TopicConfig{}), b.CreateTopic(ctx, "commands", oncelog.TopicConfig{})))
+		check(b.CreateTopic(ctx, "commands", oncelog.TopicConfig{}))
 		check(errors.Join(placeWithDeadline(ctx, b.Store, "paid", nil), placeWithDeadline(ctx, b.Store, "unpaid", nil), payInTime(ctx, b.Store, "paid")))
 		deadline := time.Now().Add(30 * time.Minute).UnixMilli()
 		check(runDeadlines(ctx, b.Store))
-		if got := b.records("commands"); len(got) != 1 || string(got[0].Key) != "unpaid" || got[0].Timestamp != deadline {
-			t.Errorf("the commands are %v, want one for the unpaid order at %d", got, deadline)
+		if got := b.records("commands"); len(got) != 4 || string(got[3].Key) != "unpaid" || got[3].Timestamp != deadline {
+			t.Errorf("the commands are %v, want two orders, a payment, and the deadline of the unpaid order at %d", got, deadline)
 		}
 	})
 }
