@@ -69,14 +69,14 @@ func (h *history) live(work func(*life)) {
 		_ = l.store.Close(context.Background()) // It only waits for the first Close.
 	}()
 	l.createTopics()
-	if l.isTableOngoing() {
-		h.note(torn)
-	}
 	work(l)
 	l.halt()
 	power := survivesPower && h.rng.IntN(3) > 0
 	h.note(map[bool]string{false: "kills", true: "power losses"}[power])
 	h.mem = rig.NewDisk(h.mem, h.rng, time.Now).AfterCrash(power, true)
+	if h.isTableOngoing() {
+		h.note(torn)
+	}
 	h.must(nil)
 }
 
@@ -101,8 +101,12 @@ func (l *life) createTopics() {
 	}
 }
 
-func (l *life) isTableOngoing() bool {
-	_, isHeld, _ := l.store.Undecided(pending)
+// isTableOngoing looks at the files of the next life. It only reads them, because a writer's Open aborts that transaction.
+func (h *history) isTableOngoing() bool {
+	store, err := oncelog.Open("data", oncelog.Options{FS: h.mem, ReadOnly: true, Logger: h.options.Logger})
+	h.must(err)
+	defer store.Close(context.Background())
+	_, isHeld, _ := store.Undecided(pending)
 	return isHeld
 }
 
