@@ -70,12 +70,7 @@ func (l *waitingLine) Pop() any {
 	return w
 }
 
-func (w *waiter) wake() {
-	select {
-	case w.woken <- 0:
-	default:
-	}
-}
+func (w *waiter) wake() { wait.Offer(w.woken, 0) }
 
 // join puts a waiter into a line unless it is there already, and wakes it if that makes it the first.
 func (ls *waitingLines) join(w *waiter, key lineKey) {
