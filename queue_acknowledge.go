@@ -315,7 +315,7 @@ func (t *Txn) endDeliveries(ctx context.Context) {
 	}
 	for i, d := range a.deliveries {
 		if i >= a.staged {
-			if d.pool.tx == nil { // otherwise the pool releases it
+			if d.pool.tx == nil && !t.keepForNextRun(d) { // otherwise the pool or Store.Transact releases it
 				_ = d.publish(ctx, share.Release, 0) // if this fails, the lock is gone or will expire
 			}
 		} else if i == 0 || d.share != a.deliveries[i-1].share {

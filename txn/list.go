@@ -239,3 +239,12 @@ func (in inside) AbortAll(ctx context.Context, ids *regexp.Regexp) (aborted int,
 	}
 	return len(decisions), errors.Join(failures, c.wait(ctx, decisions, log.DurabilityDefault))
 }
+
+// IsCommitting reports whether the commit of an id is decided and not yet complete.
+func (in inside) IsCommitting(id string) bool {
+	s := in.c.shard(id)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	e := s.entries[id]
+	return e != nil && e.t.State == PrepareCommit
+}

@@ -19,6 +19,7 @@ import (
 type Producer struct {
 	// Set by Open.
 	o     Options
+	store *oncelog.Store
 	table *table
 	owner string // this Producer's token in the table
 	slots []*slot
@@ -64,7 +65,7 @@ func Open(ctx context.Context, store *oncelog.Store, db *sql.DB, o Options) (*Pr
 	if err != nil {
 		return nil, fmt.Errorf("sqltx: open %q: %w", o.TransactionalID, err)
 	}
-	p := &Producer{o: o, table: t, owner: rand.Text(), free: make(chan *slot, o.Concurrency)}
+	p := &Producer{o: o, store: store, table: t, owner: rand.Text(), free: make(chan *slot, o.Concurrency)}
 	for {
 		if err = p.takeOver(ctx, store); err == nil {
 			break

@@ -43,6 +43,11 @@ func GenerationOf(l *log.Log) Generation { return log.Hold(l, owner.Store()).Gen
 // EndsAt is Log(l).EndsAt.
 func EndsAt(l *log.Log, end int64) bool { return log.Hold(l, owner.Store()).EndsAt(end) }
 
+// EndsAtOneInstant is Log(nil).EndsAtOneInstant.
+func EndsAtOneInstant(dst []int64, logs []*log.Log) []int64 {
+	return log.Hold(nil, owner.Store()).EndsAtOneInstant(dst, logs)
+}
+
 // IsOngoingFrom is Log(l).IsOngoingFrom.
 func IsOngoingFrom(l *log.Log, p batch.Producer, offset int64) bool {
 	return log.Hold(l, owner.Store()).IsOngoingFrom(p, offset)

@@ -1,6 +1,7 @@
 package table
 
 import (
+	"cmp"
 	"hash/maphash"
 	"math/bits"
 )
@@ -20,6 +21,15 @@ func DigestOf(key []byte) Digest {
 	return Digest{maphash.Bytes(seeds[0], key), uint16(maphash.Bytes(seeds[1], key))}
 }
 
+func (d Digest) shard() int { return int(d.Low >> 8) }
+
+// compare orders digests by their shards first.
+func (d Digest) compare(other Digest) int {
+	return cmp.Or(cmp.Compare(d.Low, other.Low), cmp.Compare(d.High, other.High))
+}
+
+const shardCount = 256
+
 // place is where a record is.
 type place struct {
 	partition int
@@ -29,12 +39,13 @@ type place struct {
 // index maps a digest and a partition to an offset. It has no pointers for the garbage collector to follow. It grows and
 // shrinks one shard at a time, so that neither takes long or needs much memory.
 type index struct {
-	shards [256]shard
+	shards [shardCount]shard
 	count  int // of the entries
 	slots  int
 	// partitionBits is how many bits of a slot have the partition. The offset gets the others, so a topic with one partition
 	// can have 2^55 records, and one with a thousand partitions 2^45 in each.
 	partitionBits int
+	slotsKept     int // A shard with at most so many slots does not shrink.
 }
 
 // shard is a hash table with linear probing, which is between a quarter and four fifths full.
@@ -67,7 +78,7 @@ func (x *index) placeOf(e slot) place {
 
 func (e slot) is(d Digest) bool { return e.high == d.High && uint8(e.rest) == uint8(d.Low) }
 
-func (x *index) shardOf(d Digest) *shard { return &x.shards[d.Low>>8] }
+func (x *index) shardOf(d Digest) *shard { return &x.shards[d.shard()] }
 
 // home returns the slot at which the search for a digest begins.
 func (s *shard) home(high uint64) int {
@@ -91,6 +102,16 @@ func (x *index) find(dst []place, d Digest) []place {
 	for i := s.home(d.High); s.slots[i].rest != 0; i = s.after(i) {
 		if s.slots[i].is(d) {
 			dst = append(dst, x.placeOf(s.slots[i]))
+		}
+	}
+	return dst
+}
+
+// appendDigests appends those of a shard to dst, once for each of their entries.
+func (x *index) appendDigests(dst []Digest, shard int) []Digest {
+	for _, e := range x.shards[shard].slots {
+		if e.rest != 0 {
+			dst = append(dst, Digest{e.high, uint16(shard)<<8 | uint16(uint8(e.rest))})
 		}
 	}
 	return dst
@@ -152,7 +173,7 @@ func (x *index) remove(d Digest, partition int) {
 	s.slots[hole] = slot{}
 	s.count--
 	x.count--
-	if s.count*4+slotsMin*2 < n {
+	if s.count*4+slotsMin*2 < n && n > x.slotsKept {
 		x.resize(s)
 	}
 }

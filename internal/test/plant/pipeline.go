@@ -12,7 +12,7 @@ const (
 	TickPassesOngoing Bug = "Tick is ahead of ongoing transactions"
 	// MoreTopicsUnfollowed: a running pipeline does not read the partitions that are added to its further inputs.
 	MoreTopicsUnfollowed Bug = "added partitions of MoreTopics are not read"
-	// TableForgetsAtCommit: a worker forgets the values that it has put at its commit, before the table shows them.
+	// TableForgetsAtCommit: a table loses a commit that comes while another transaction is ongoing in its partition.
 	TableForgetsAtCommit Bug = "changes of a table forgotten at the commit"
 	// TableReadsUncommitted: the index of a table takes the records of aborted and ongoing transactions.
 	TableReadsUncommitted Bug = "table reads uncommitted records"

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -176,28 +175,23 @@ func TestRunPipeline_HiddenChangesAndLaterOnesOfOthers(t *testing.T) {
 	})
 }
 
-func TestRunPipeline_HiddenChangesAreBounded(t *testing.T) {
+// A worker neither waits for an older transaction in its table, nor keeps the values that are behind that.
+func TestRunPipeline_HiddenChangesTakeNoMemory(t *testing.T) {
 	const records, valueBytes = 100, 512 << 10
 	withTableBed(t, oncelog.Options{Direct: true, Durability: oncelog.DurabilityOS}, nil, func(t *testing.T, b tableBed) {
-		var handled atomic.Int64
 		value := make([]byte, valueBytes)
-		stop := b.start(withState, func(_ context.Context, r *oncelog.Record, out *oncelog.Output) error {
-			handled.Add(1)
+		table := openState(t, b.Store)
+		b.begin("other", "1")
+		names := jobNames(records)
+		mustAppend(t, b.Store, partition(0), names...)
+		check(b.runToEnd(withState, func(_ context.Context, r *oncelog.Record, out *oncelog.Output) error {
 			time.Sleep(10 * time.Millisecond) // Each record has its own transaction.
 			return out.Put("state", r.Value, value)
-		})
-		tx := b.begin("other", "1")
-		mustAppend(t, b.Store, partition(0), jobNames(records)...)
-		time.Sleep(2 * time.Second)
-		if n := handled.Load(); n < 10 || n*valueBytes > 33<<20 {
-			t.Errorf("behind an ongoing transaction, the worker keeps %d values of %d bytes", n, valueBytes)
+		}))
+		wantEntries(t, table, names[records-1], string(value))
+		if m := b.Metrics(); m.TableKeys != records || m.TableBytes > valueBytes {
+			t.Errorf("the table has %d keys in %d bytes, want %d keys", m.TableKeys, m.TableBytes, records)
 		}
-		check(tx.Commit(t.Context()))
-		time.Sleep(2 * time.Second)
-		if keys := b.Metrics().TableKeys; keys != records+1 {
-			t.Errorf("the table has %d keys, want %d", keys, records+1)
-		}
-		check(stop())
 	})
 }
 
@@ -258,20 +252,12 @@ func TestAck_WaitHandledShowsEffect(t *testing.T) {
 		if handled() {
 			t.Fatal("WaitHandled has returned before the store had any group")
 		}
-		var tx *oncelog.Txn
+		b.begin("other", "1")
 		o := withState
 		o.Workers = 2
-		o.Load = func(context.Context) error {
-			tx = b.begin("other", "1")
-			return nil
-		}
 		check(b.runToEnd(o, countValues))
-		if handled() {
-			t.Fatal("WaitHandled has returned while a transaction hides the handler's change")
-		}
-		check(tx.Commit(t.Context()))
 		if !handled() {
-			t.Fatal("WaitHandled still waits")
+			t.Fatal("WaitHandled waits for another transaction in the table")
 		}
 		wantEntries(t, table, "a", "1")
 

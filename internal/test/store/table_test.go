@@ -149,18 +149,17 @@ func TestTable_NewestCommittedValue(t *testing.T) {
 
 		tx := b.begin("a", "3")
 		b.set("hidden", "1")
-		wantEntries(t, table, "a", "2", "hidden", noValue)
+		wantEntries(t, table, "a", "2", "hidden", "1")
+		table.Close()
+		table = openState(t, b.Store) // It waits for no transaction.
+		wantEntries(t, table, "a", "2", "hidden", "1")
 		synced := inBackground(t, nil, func() error { return table.Sync(t.Context()) })
-		opened := inBackground(t, nil, func() error {
-			wantEntries(t, openState(t, b.Store), "hidden", "1")
-			return nil
-		})
-		if synced() || opened() {
-			t.Error("Sync or OpenTable has not waited for the ongoing transaction")
+		if synced() {
+			t.Error("Sync has not waited for the ongoing transaction")
 		}
 		check(tx.Commit(t.Context()))
-		if !synced() || !opened() {
-			t.Error("Sync or OpenTable still waits after the commit")
+		if !synced() {
+			t.Error("Sync still waits after the commit")
 		}
 		wantEntries(t, table, "a", "3", "hidden", "1")
 	})

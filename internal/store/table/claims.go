@@ -1,0 +1,204 @@
+package table
+
+import (
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/log"
+)
+
+// Claims are the keys of a caller whose transaction has lost. The losers of a key stand in line, and a transaction that can
+// be repeated puts no key that another one has claimed. So a second attempt with the same keys almost always wins. Claims
+// only ensure progress, and the check does not rely on them.
+//
+// Callers claim their keys in one order, and while they have no transaction, so they cannot deadlock. The zero value and
+// nil have no claims. It is for one goroutine at a time.
+type Claims struct {
+	wanted   []claimKey // of all attempts that have failed in a row, sorted
+	failures int
+	granted  chan struct{} // gets a value when the caller has reached the head of a line
+
+	mu     sync.Mutex  // before lines.mu
+	held   []claimKey  // a prefix of wanted
+	expiry *time.Timer // calls release
+}
+
+// claimKey is a key in a table.
+type claimKey struct {
+	table  *Table
+	digest Digest
+}
+
+func (k claimKey) compare(other claimKey) int {
+	return cmp.Or(k.table.compare(other.table), k.digest.compare(other.digest))
+}
+
+// lines has the claims on the keys of one table.
+type lines struct {
+	mu    sync.Mutex // leaf
+	byKey map[Digest]line
+}
+
+type line struct {
+	owner   *Claims
+	waiting []*Claims
+}
+
+const (
+	// After so many failures, the other writer is probably a producer, which ignores claims.
+	failuresWithoutPause = 3
+	pauseMin             = 50 * time.Microsecond
+	pauseMax             = 20 * time.Millisecond
+	// claimTime is how long claims last at most, so that a function that hangs does not keep its keys.
+	claimTime = 10 * time.Second
+	// blockerWarnTime is how long a transaction may hold a key that others wait for, before that is logged.
+	blockerWarnTime = 3 * time.Second
+)
+
+// pause returns a random time that grows with n.
+func pause(n int) time.Duration { return rand.N(min(pauseMin<<min(n, 16), pauseMax)) }
+
+// Acquire follows the abort after a conflict. It gives up the claims, waits for the transaction that was in the way, and
+// claims the keys of all failed attempts. It returns only the error of ctx, because the next attempt finds any other.
+func (c *Claims) Acquire(ctx context.Context, lost *Conflict) error {
+	c.release()
+	c.wanted = append(c.wanted, lost.keys...)
+	slices.SortFunc(c.wanted, claimKey.compare)
+	c.wanted = slices.Compact(c.wanted)
+	c.failures++
+	if lost.blocker != nil {
+		lost.at.table.awaitBlocker(ctx, *lost.blocker, lost.at.digest)
+	}
+	if c.failures > failuresWithoutPause {
+		_ = wait.Sleep(ctx, pause(c.failures))
+	}
+	n := 0
+	for n < len(c.wanted) && ctx.Err() == nil && c.claim(ctx, c.wanted[n]) {
+		n++
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.held = c.wanted[:n]
+	c.expiry = time.AfterFunc(claimTime, c.release)
+	return ctx.Err()
+}
+
+// AreHeld reports whether others may be waiting for Release.
+func (c *Claims) AreHeld() bool { return c != nil && c.failures > 0 }
+
+// Release ends the claims for good. The marker of a commit need only be in the log, and not flushed.
+func (c *Claims) Release() {
+	if c.AreHeld() {
+		c.release()
+		c.wanted = nil
+		c.failures = 0
+	}
+}
+
+func (c *Claims) release() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.expiry != nil {
+		c.expiry.Stop()
+	}
+	for _, k := range c.held {
+		k.table.claims.leave(k.digest, c)
+	}
+	c.held = nil
+}
+
+// claim waits until the caller is the first in the line of a key. It returns false if ctx ends before that.
+func (c *Claims) claim(ctx context.Context, k claimKey) bool {
+	if c.granted == nil {
+		c.granted = make(chan struct{}, 1)
+	}
+	if k.table.claims.join(k.digest, c) {
+		return true
+	}
+	select {
+	case <-c.granted:
+		return true
+	case <-ctx.Done():
+		k.table.claims.leave(k.digest, c)
+		c.granted = nil // The key may have been granted meanwhile.
+		return false
+	}
+}
+
+// join adds a caller to the line of a key, and reports whether it is the first.
+func (x *lines) join(d Digest, c *Claims) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.byKey == nil {
+		x.byKey = map[Digest]line{}
+	}
+	l := x.byKey[d]
+	if l.owner == nil {
+		l.owner = c
+	} else {
+		l.waiting = append(l.waiting, c)
+	}
+	x.byKey[d] = l
+	return l.owner == c
+}
+
+// leave removes a caller from the line of a key. If it was the first, the next one gets the key.
+func (x *lines) leave(d Digest, c *Claims) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	l := x.byKey[d]
+	switch {
+	case l.owner != c:
+		i := slices.Index(l.waiting, c)
+		x.byKey[d] = line{l.owner, slices.Delete(l.waiting, i, i+1)}
+	case len(l.waiting) > 0:
+		x.byKey[d] = line{l.waiting[0], l.waiting[1:]}
+		l.waiting[0].granted <- struct{}{}
+	case len(x.byKey) > 1:
+		delete(x.byKey, d)
+	default:
+		x.byKey = nil // A map never shrinks.
+	}
+}
+
+// firstClaimed returns the first row that is put although another caller has claimed its key, or nil.
+func (x *lines) firstClaimed(rows []row, own *Claims) *row {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for i := 0; i < len(rows) && len(x.byKey) > 0; i++ {
+		if owner := x.byKey[rows[i].digest].owner; rows[i].isPut && owner != nil && owner != own {
+			return &rows[i]
+		}
+	}
+	return nil
+}
+
+// awaitBlocker waits until a run no longer holds a key, or until anything fails. Most runs end with one of the next
+// appends. For a longer one it pauses, so that the other appends do not wake all who wait.
+func (t *Table) awaitBlocker(ctx context.Context, w writer, d Digest) {
+	warning := time.AfterFunc(blockerWarnTime, func() { t.warnOfBlocker(w) })
+	defer warning.Stop()
+	for appends := 0; ; appends++ {
+		read, isHolding, _ := t.isHolding(ctx, w, d)
+		if !isHolding || read.Log.Wait(ctx, log.FrontierLogEnd, read.Offset+1) != nil {
+			return
+		}
+		if appends > failuresWithoutPause && wait.Sleep(ctx, pause(appends-failuresWithoutPause)) != nil {
+			return
+		}
+	}
+}
+
+// warnOfBlocker logs a run that others have to wait for, unless it was the last one to be logged.
+func (t *Table) warnOfBlocker(w writer) {
+	if last := t.lastBlocker.Swap(&w); last == nil || *last != w {
+		t.registry.o.Logger().Warn("transactions wait for a key that an ongoing transaction has written; "+
+			"if its program has crashed, a new producer with its id aborts it",
+			"topic", t.name, "transactional_id", t.registry.o.Producers.TransactionalID(w.producer))
+	}
+}

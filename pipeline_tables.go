@@ -1,0 +1,293 @@
+package oncelog
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/oncelog/oncelog/internal/store/table"
+)
+
+// Get returns the value of a key in one of PipelineOptions.Tables, or nil if the key has none. It sees the worker's earlier
+// calls of Put, and otherwise the newest commit. So a join sees the present value of a key, and not that of the record's
+// time. The result is valid until the handler returns, and the handler may change it.
+//
+// Its errors are those of Txn.Get. If the key is nil or has values in two partitions, the handler may go on, for example
+// with a dead letter. Every other error ends the pipeline, even if the handler ignores it.
+func (o *Output) Get(table string, key []byte) ([]byte, error) {
+	to, err := o.enter()
+	if err != nil {
+		return nil, err
+	}
+	defer to.leave()
+	return to.get(table, key)
+}
+
+// Put sets the value of a key in one of PipelineOptions.Tables. A nil value deletes the key. Put copies the key and the
+// value. The change is committed together with the output and the offsets, so it takes effect exactly once. Only the last
+// value of a key in each transaction is written.
+//
+// Any number of workers, pipelines and transactions may change the same keys; see RunPipeline for what happens then.
+//
+// Put returns ErrInvalidOptions for another topic, and the errors of Txn.Put. Each error ends the pipeline, even if the
+// handler ignores it.
+func (o *Output) Put(table string, key, value []byte) error {
+	to, err := o.enter()
+	if err != nil {
+		return err
+	}
+	defer to.leave()
+	to.sentTurn = to.turn
+	v, err := to.view(table)
+	if err == nil {
+		err = v.Put(key, value)
+	}
+	return to.refuseFor(table, err)
+}
+
+// Each is Table.Each for one of PipelineOptions.Tables. It sees the worker's earlier calls of Put, and f may use the Output.
+// The rows that f gets count as read, as with Get, but rows that others add meanwhile cause no conflict.
+//
+// Each stops at the first error of f, and returns that. Its other errors are those of Get, with the same effect.
+func (o *Output) Each(table string, prefix []byte, f func(key, value []byte) error) error {
+	to, err := o.enter()
+	if err != nil {
+		return err
+	}
+	var failure error
+	v, err := to.view(table)
+	if err == nil {
+		err = v.Each(to.pipeline.working, prefix, func(key, value []byte) error {
+			to.leave()
+			failure = f(key, value)
+			if failure == nil {
+				_, failure = o.enter()
+			}
+			return failure
+		})
+	}
+	if failure != nil {
+		return failure
+	}
+	defer to.leave()
+	return to.refuseUnlessOfKey(table, err)
+}
+
+// outletTables has the tables of one worker.
+type outletTables struct {
+	list    []*table.Table
+	private *table.Private // that of the timers, which have no other
+
+	values     []byte // has the results of Get for one handler
+	valuesTurn uint32 // of that handler
+}
+
+// valuesBytes is the size of the memory for the results of Get. A handler that needs more gets a new piece.
+const valuesBytes = 64 << 10
+
+// find returns the table of a topic, or nil.
+func (t *outletTables) find(name string) *table.Table {
+	for _, one := range t.list {
+		if one.Name() == name {
+			return one
+		}
+	}
+	return nil
+}
+
+var (
+	errNoTable     = fmt.Errorf("%w: the topic is not in PipelineOptions.Tables", ErrInvalidOptions)
+	errSendToTable = fmt.Errorf("%w: the topic is in PipelineOptions.Tables, so change it with Output.Put", ErrInvalidOptions)
+)
+
+// view returns a table as the ongoing transaction sees it. The caller holds the guard.
+func (o *outlet) view(name string) (*table.View, error) {
+	t := o.tables.find(name)
+	if t == nil {
+		return nil, errNoTable
+	}
+	return o.producer.tables.View(t), nil
+}
+
+// refuseFor records an error of a table, so that it prevents the commit. It returns nil for nil.
+func (o *outlet) refuseFor(name string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return o.refuseWith(table.Explain(name, err))
+}
+
+// refuseUnlessOfKey is refuseFor, except that the handler may go on after an error that concerns one key.
+func (o *outlet) refuseUnlessOfKey(name string, err error) error {
+	if _, isOfKey := errors.AsType[*table.KeyError](err); isOfKey {
+		return table.Explain(name, err)
+	}
+	return o.refuseFor(name, err)
+}
+
+// get is Output.Get. The caller holds the guard.
+func (o *outlet) get(name string, key []byte) ([]byte, error) {
+	v, err := o.view(name)
+	if err != nil {
+		return nil, o.refuseFor(name, err)
+	}
+	t := &o.tables
+	if t.valuesTurn != o.turn {
+		t.valuesTurn = o.turn
+		t.values = t.values[:0]
+	}
+	room := t.values[len(t.values):]
+	value, err := v.Get(o.pipeline.working, key, room)
+	if err != nil {
+		return nil, o.refuseUnlessOfKey(name, err)
+	}
+	if len(value) <= cap(room) {
+		t.values = t.values[:len(t.values)+len(value)]
+	} else if len(value) < valuesBytes {
+		t.values = make([]byte, 0, valuesBytes)
+	}
+	return value[:len(value):len(value)], nil
+}
+
+// openTables opens PipelineOptions.Tables for all workers, and returns the function that closes them.
+func (p *pipeline) openTables() (closeAll func(), err error) {
+	var opened []*table.Table
+	closeAll = func() {
+		for _, t := range opened {
+			t.Close()
+		}
+	}
+	for _, name := range p.o.Tables {
+		t, err := p.store.openTable(p.working, name)
+		if err != nil {
+			return closeAll, err
+		}
+		opened = append(opened, t)
+		for _, w := range p.workers {
+			w.out.tables.list = opened
+		}
+	}
+	return closeAll, nil
+}
+
+// mayReplay reports whether the pipeline shows no sign of state in memory, so that it may handle a record twice. Calling
+// Load again would not be safe, because what Flush and Tick have collected would stay.
+func (p *pipeline) mayReplay() bool { return p.o.Load == nil && p.o.Flush == nil && p.o.Tick == nil }
+
+// replays is what a worker needs to run a transaction again after a conflict.
+type replays struct {
+	txn    *Txn      // the last one, also during its commit
+	starts []loopEnd // where its records begin
+	claims table.Claims
+
+	kept, wasted int // records that were handled since the last look at their ratio
+}
+
+// replaySample is the number of handled records from which a worker judges its conflicts.
+const replaySample = 1000
+
+// begin prepares a transaction for its tables.
+func (r *replays) begin(t *Txn, mayReplay bool) {
+	r.txn = t
+	t.isRepeated = mayReplay
+	t.claims = &r.claims
+	t.usesTables.Store(true)
+}
+
+// noteStart records that the transaction takes the present record of a source.
+func (r *replays) noteStart(s *source) {
+	if !slices.ContainsFunc(r.starts, func(start loopEnd) bool { return start.source == s && !start.isOutdated() }) {
+		r.starts = append(r.starts, loopEnd{s, s.view.Record().Offset, s.seeks})
+	}
+}
+
+// runWithReplays is run, but goes on after conflicts.
+func (w *pipelineWorker) runWithReplays() error {
+	defer w.replays.claims.Release()
+	for {
+		err := w.run()
+		lost := w.replays.txn.lostTo()
+		if err == nil || lost == nil {
+			return err
+		}
+		if !w.mayReplay() {
+			return fmt.Errorf("%w; a pipeline with Load, Flush or Tick handles no record twice, so call RunPipeline again, "+
+				"or let each key have one writer", lost)
+		}
+		if err := w.replay(lost); err != nil {
+			return cmp.Or(w.stopped(), err)
+		}
+	}
+}
+
+// replay aborts the transaction after a conflict, and moves back to its first records. The next one is half as large.
+func (w *pipelineWorker) replay(lost *table.Conflict) error {
+	r := &w.replays
+	w.txn = nil
+	w.timer.Stop()
+	if err := w.out.endTransaction(); err != nil {
+		return err
+	}
+	if err := w.patiently(w.working, func() error { return r.txn.Abort(w.finishing) }); err != nil {
+		return fmt.Errorf("abort after a conflict: %w", err)
+	}
+	for _, start := range slices.DeleteFunc(r.starts, loopEnd.isOutdated) { // The topic of those was created again.
+		start.source.view.Close()
+		w.reader.moveTo(start.source, start.offset)
+		start.source.seeks-- // The ends for StopAtEnd stay valid.
+	}
+	for _, s := range w.reader.sources {
+		w.noteMoved(s) // The worker then commits before it waits for input, which ends its claims.
+	}
+	r.txn = nil
+	r.starts = r.starts[:0]
+	r.wasted += w.count
+	w.countMax = max(w.count/2, 1)
+	w.warnOfReplays(lost)
+	return r.claims.Acquire(w.working, lost)
+}
+
+// warnOfReplays logs once for each pipeline that a worker handles most records twice.
+func (w *pipelineWorker) warnOfReplays(lost *table.Conflict) {
+	r := &w.replays
+	if r.kept < replaySample {
+		return
+	}
+	if 2*r.wasted > r.kept && !w.hasWarnedOfReplays.Swap(true) {
+		w.store.warnings().Warn("a pipeline handles most records twice, because others change the same keys; the result is right, "+
+			"but one worker, or an input that is partitioned by the keys that it changes, would be faster", "group", w.o.Group, "error", lost)
+	}
+	r.kept = 0
+	r.wasted = 0
+}
+
+// sendPrivate adds the changes of the timers' table to a transaction.
+func (w *pipelineWorker) sendPrivate(t *Txn) error {
+	private := w.out.tables.private
+	if private == nil {
+		return nil
+	}
+	err := private.Send(w.working, func(topic string, partition int, key, value []byte) (chosen int, err error) {
+		err = w.patiently(w.working, func() (err error) {
+			if err := t.producer.enter(w.working, t); err != nil {
+				return err
+			}
+			defer t.producer.gate.RUnlock()
+			chosen, err = t.sendRow(w.working, topic, partition, key, value)
+			return err
+		})
+		return chosen, err
+	})
+	return table.Explain(private.Name(), withoutAbortNeeded(err))
+}
+
+// noteCommitted follows the marker of a commit.
+func (w *pipelineWorker) noteCommitted() error {
+	w.replays.starts = w.replays.starts[:0]
+	w.replays.kept += w.count
+	if private := w.out.tables.private; private != nil {
+		return table.Explain(private.Name(), private.Committed(w.working, w.store.awaitEnds))
+	}
+	return nil
+}

@@ -1,0 +1,289 @@
+package oncelog
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/invariant"
+	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/store/table"
+	"github.com/oncelog/oncelog/txn"
+)
+
+// ErrConflict means that a transaction was not committed, because another writer has changed a key that it has read or put
+// in a table. Abort it, and run it again from its start. Store.Transact and RunPool do that themselves, and so does a
+// pipeline without Load, Flush and Tick. Abortable.
+var ErrConflict = table.ErrConflict
+
+// Get returns the value of a key in a table, or nil if the key has none. It sees the transaction's calls of Put, but not
+// those of Send. The caller owns the result.
+//
+// Commit and Prepare return ErrConflict unless all keys that the transaction has read are unchanged, also the absent ones.
+// So transactions have the effect of running one after the other, even those that only read. Until then, the values may be
+// of different moments, or of a commit that is not yet flushed. So act on them outside the transaction only after its
+// commit. The keys that Get has read count towards the limit of Put.
+//
+// It returns the errors of Table.Get, ErrInvalidOptions for a table of another store, ErrTxnEnded and ErrPrepared.
+func (t *Txn) Get(ctx context.Context, table *Table, key []byte) ([]byte, error) {
+	v, err := t.enterView(ctx, table)
+	if err != nil {
+		return nil, err
+	}
+	defer t.leaveView()
+	value, err := v.Get(ctx, key, nil)
+	return value, t.explainTimeout(v.Explain(err))
+}
+
+// Put sets the value of a key in a table if the transaction commits. A nil value deletes the key. Put copies the key and the
+// value, and the commit writes only the last value of each key, to the partition that has the key.
+//
+// Put returns batch.ErrInvalidRecord for a nil key. It returns batch.ErrTooLarge for a record above the topic's limit, and
+// if the transaction's keys and values would exceed 1 GiB, with 200 bytes for each key. It also returns ErrClosed,
+// ErrInvalidOptions, ErrTxnEnded and ErrPrepared, as Get does. After any error, an ongoing transaction can only be aborted.
+func (t *Txn) Put(ctx context.Context, table *Table, key, value []byte) error {
+	v, err := t.enterView(ctx, table)
+	if err == nil {
+		err = v.Explain(v.Put(key, value))
+		t.leaveView()
+	}
+	if !errors.Is(err, ErrPrepared) {
+		t.lose(err)
+	}
+	return err
+}
+
+// producerTables has what the ongoing transaction of a producer has read and put. It is guarded by the gate if that is
+// locked for writing, and otherwise by mu. In a pipeline, the guard of the outlet takes the place of both.
+type producerTables struct {
+	mu sync.Mutex
+	table.Work
+}
+
+// enterView returns a table as the transaction sees it. Call leaveView unless it returns an error.
+func (t *Txn) enterView(ctx context.Context, of *Table) (*table.View, error) {
+	index, err := of.open()
+	if err != nil {
+		return nil, err
+	}
+	p := t.producer
+	if of.store != p.store {
+		return nil, index.Explain(fmt.Errorf("%w: it is not from the store of the transaction", ErrInvalidOptions))
+	}
+	if err := p.enter(ctx, t); err != nil {
+		return nil, t.explainTimeout(err)
+	}
+	if err := wait.Lock(ctx, &p.tables.mu); err != nil {
+		p.gate.RUnlock()
+		return nil, t.explainTimeout(err)
+	}
+	t.usesTables.Store(true)
+	return p.tables.View(index), nil
+}
+
+func (t *Txn) leaveView() {
+	t.producer.tables.mu.Unlock()
+	t.producer.gate.RUnlock()
+}
+
+// attempt describes the transaction to its tables. The caller holds the gate.
+func (t *Txn) attempt() table.Attempt {
+	return table.Attempt{Producer: t.producer.identity.ID, IsRepeated: t.isRepeated, Claims: t.claims}
+}
+
+// sendRows adds the keys that were put to the transaction, unless that has lost already. Like the other steps of a commit,
+// it records a loss, and returns only errors after which it can be called again. The caller holds the gate.
+func (t *Txn) sendRows(ctx context.Context) error {
+	invariant.HeldForWriting(&t.producer.gate)
+	if t.loss() != nil {
+		return nil
+	}
+	return t.unlessLost(t.producer.tables.Send(ctx, t.attempt(), func(topic string, partition int, key, value []byte) (int, error) {
+		return t.sendRow(ctx, topic, partition, key, value)
+	}))
+}
+
+// checkRows follows the last append of a transaction, and fails as sendRows does.
+func (t *Txn) checkRows(ctx context.Context) error {
+	invariant.HeldForWriting(&t.producer.gate)
+	if t.loss() != nil {
+		return nil
+	}
+	return t.unlessLost(t.producer.tables.Check(ctx, t.attempt()))
+}
+
+// unlessLost records an error of the tables as a loss and returns nil, unless the commit may be tried again.
+func (t *Txn) unlessLost(err error) error {
+	if err == nil {
+		return nil
+	}
+	if lost, isConflict := err.(*table.Conflict); isConflict {
+		t.conflict.CompareAndSwap(nil, &defeat{Conflict: lost})
+	} else if class := ClassOf(err); class == ClassRetriable || isAny(err, stops) {
+		return err
+	}
+	t.lose(withoutAbortNeeded(err))
+	return nil
+}
+
+// tableBatchBytes is the size of a table's batches. A lookup reads one whole, and smaller ones would save it little.
+const tableBatchBytes = 4 << 10
+
+// sendRow is Producer.send for a record of a table. It returns the record's partition. The caller holds the gate.
+func (t *Txn) sendRow(ctx context.Context, topic string, partition int, key, value []byte) (int, error) {
+	p := t.producer
+	m := &Message{Key: key, Value: value}
+	var to *TopicPartition
+	if partition != table.AnyPartition {
+		to = &TopicPartition{Topic: topic, Index: int32(partition)}
+	}
+	l, err := p.lockAccumulator(ctx, topic, to, m)
+	if err != nil {
+		return 0, err
+	}
+	defer l.mu.Unlock()
+	if l.open != nil && l.size+sizeOf(m) > tableBatchBytes {
+		if err := l.publish(ctx); l.open != nil {
+			return 0, noRoomError(err)
+		}
+	}
+	if l.open == nil { // The batch is not compressed, whatever the options of the producer say.
+		l.begin(t)
+		l.builder.Reset(l.buffer.B[:0], batch.BuilderOptions{Producer: l.identity, BaseSequence: l.sequence, LeaderEpoch: batch.None, Transactional: true})
+	}
+	_, err = l.add(ctx, m, t) // The commit follows, so the batch needs no linger timer.
+	return int(l.Index), err
+}
+
+// endAndRelease commits on the coordinator, and ends the claims between the markers and their flush. The next in line can
+// then share that flush.
+func (t *Txn) endAndRelease(ctx context.Context, o txn.EndOptions) (batch.Producer, error) {
+	next, flushed, err := t.producer.coordinator.EndEarly(ctx, t.producer.identity, o)
+	if err == nil {
+		t.claims.Release()
+	}
+	if flushed != nil {
+		err = flushed(ctx)
+	}
+	return next, err
+}
+
+// unlessOutdated returns the failure of the program's function if the values that it has read were in the tables together,
+// and are flushed. Otherwise it returns the conflict, or why that is unknown.
+func (t *Txn) unlessOutdated(ctx context.Context, failure error) error {
+	p := t.producer
+	if lost := t.lostTo(); lost != nil {
+		return lost
+	}
+	if !t.usesTables.Load() {
+		return failure
+	}
+	err := p.lock(ctx)
+	if err == nil {
+		defer p.gate.Unlock()
+		if p.usable(t) != nil { // It has ended, or has passed its check.
+			return failure
+		}
+		err = p.tables.CheckReads(ctx, t.attempt())
+	}
+	if _, isConflict := err.(*table.Conflict); isConflict {
+		_ = t.unlessLost(err)
+		return err
+	}
+	if err == nil || (ctx.Err() != nil && errors.Is(failure, ctx.Err())) {
+		return failure
+	}
+	return fmt.Errorf("%w, after an error that may come from outdated values: %v", err, failure)
+}
+
+// UnlessOutdated is Txn.unlessOutdated, for package sqltx.
+func (storeInside) UnlessOutdated(ctx context.Context, t *Txn, failure error) error {
+	return t.unlessOutdated(ctx, failure)
+}
+
+// hasPanickedOnOutdated reports whether a function that has not returned had read outdated values.
+func (t *Txn) hasPanickedOnOutdated(ctx context.Context) bool {
+	_ = t.unlessOutdated(ctx, errGoexit) // Without a conflict, the panic goes on.
+	return t.lostTo() != nil
+}
+
+// defeat is the conflict of a transaction.
+type defeat struct {
+	*table.Conflict
+	mu   sync.Mutex  // leaf
+	kept []*Delivery // that the abort has not released, because the next run accepts them again
+}
+
+// lostTo returns the conflict of a transaction, or nil. t may be nil.
+func (t *Txn) lostTo() *table.Conflict {
+	if t == nil || t.conflict.Load() == nil {
+		return nil
+	}
+	return t.conflict.Load().Conflict
+}
+
+// keepForNextRun reports whether a delivery stays locked after the abort, so that a conflict costs it no attempt.
+func (t *Txn) keepForNextRun(d *Delivery) bool {
+	lost := t.conflict.Load()
+	if lost == nil || t.parent == nil {
+		return false
+	}
+	lost.mu.Lock()
+	defer lost.mu.Unlock()
+	lost.kept = append(lost.kept, d)
+	return true
+}
+
+func (d *defeat) deliveries() []*Delivery {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.kept
+}
+
+// reruns has what the runs of one function share from its first conflict on.
+type reruns struct {
+	claims  table.Claims
+	caller  context.Context
+	limited context.Context // for the waits between the runs
+	cancel  context.CancelFunc
+}
+
+// nestedPatience is how long a call of Transact tries to win while its caller has claims, for which it may be waiting.
+const nestedPatience = time.Second
+
+var errNested = errors.New("this call of Transact is inside another transaction, which may use the same keys; use that transaction instead")
+
+// rerunsKey is the key of the reruns in the context of their function.
+type rerunsKey struct{}
+
+func newReruns(ctx context.Context, limit time.Duration) *reruns {
+	cause := fmt.Errorf("the transaction has tried for %v", limit)
+	if outer, isNested := ctx.Value(rerunsKey{}).(*reruns); isNested && outer.limited.Err() != context.Canceled {
+		limit, cause = nestedPatience, errNested
+	}
+	r := &reruns{caller: ctx}
+	r.limited, r.cancel = context.WithTimeoutCause(ctx, limit, cause)
+	return r
+}
+
+// mark returns a context in which a nested call finds the reruns.
+func (r *reruns) mark(ctx context.Context) context.Context {
+	return context.WithValue(ctx, rerunsKey{}, r)
+}
+
+// await returns nil when the function may run again.
+func (r *reruns) await(lost *table.Conflict) error {
+	if r.claims.Acquire(r.limited, lost) == nil {
+		return nil
+	}
+	return fmt.Errorf("%w, after this error: %w", cmp.Or(r.caller.Err(), context.Cause(r.limited)), lost.Final())
+}
+
+func (r *reruns) end() {
+	r.cancel()
+	r.claims.Release()
+}
