@@ -76,8 +76,7 @@ func (o *Output) Each(table string, prefix []byte, f func(key, value []byte) err
 
 // outletTables has the tables of one worker.
 type outletTables struct {
-	list    []*table.Table
-	private *table.Private // that of the timers, which have no other
+	list []*table.Table
 
 	values     []byte // has the results of Get for one handler
 	valuesTurn uint32 // of that handler
@@ -195,6 +194,13 @@ func (r *replays) begin(t *Txn, mayReplay bool) {
 	t.usesTables.Store(true)
 }
 
+// noteCommit follows the markers of a transaction with so many records. The next in line can then share their flush.
+func (r *replays) noteCommit(records int) {
+	r.claims.Release()
+	r.starts = r.starts[:0]
+	r.kept += records
+}
+
 // noteStart records that the transaction takes the present record of a source.
 func (r *replays) noteStart(s *source) {
 	if !slices.ContainsFunc(r.starts, func(start loopEnd) bool { return start.source == s && !start.isOutdated() }) {
@@ -207,10 +213,10 @@ func (w *pipelineWorker) runWithReplays() error {
 	defer w.replays.claims.Release()
 	for {
 		err := w.run()
-		lost := w.replays.txn.lostTo()
-		if err == nil || lost == nil {
+		if err == nil || w.replays.txn == nil || w.replays.txn.conflict.Load() == nil {
 			return err
 		}
+		lost := w.replays.txn.conflict.Load()
 		if !w.mayReplay() {
 			return fmt.Errorf("%w; a pipeline with Load, Flush or Tick handles no record twice, so call RunPipeline again, "+
 				"or let each key have one writer", lost)
@@ -260,34 +266,4 @@ func (w *pipelineWorker) warnOfReplays(lost *table.Conflict) {
 	}
 	r.kept = 0
 	r.wasted = 0
-}
-
-// sendPrivate adds the changes of the timers' table to a transaction.
-func (w *pipelineWorker) sendPrivate(t *Txn) error {
-	private := w.out.tables.private
-	if private == nil {
-		return nil
-	}
-	err := private.Send(w.working, func(topic string, partition int, key, value []byte) (chosen int, err error) {
-		err = w.patiently(w.working, func() (err error) {
-			if err := t.producer.enter(w.working, t); err != nil {
-				return err
-			}
-			defer t.producer.gate.RUnlock()
-			chosen, err = t.sendRow(w.working, topic, partition, key, value)
-			return err
-		})
-		return chosen, err
-	})
-	return table.Explain(private.Name(), withoutAbortNeeded(err))
-}
-
-// noteCommitted follows the marker of a commit.
-func (w *pipelineWorker) noteCommitted() error {
-	w.replays.starts = w.replays.starts[:0]
-	w.replays.kept += w.count
-	if private := w.out.tables.private; private != nil {
-		return table.Explain(private.Name(), private.Committed(w.working, w.store.awaitEnds))
-	}
-	return nil
 }

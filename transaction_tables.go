@@ -102,9 +102,7 @@ func (t *Txn) sendRows(ctx context.Context) error {
 	if t.loss() != nil {
 		return nil
 	}
-	return t.unlessLost(t.producer.tables.Send(ctx, t.attempt(), func(topic string, partition int, key, value []byte) (int, error) {
-		return t.sendRow(ctx, topic, partition, key, value)
-	}))
+	return t.unlessLost(t.producer.tables.Send(ctx, t.attempt(), t.sendRow))
 }
 
 // checkRows follows the last append of a transaction, and fails as sendRows does.
@@ -122,7 +120,7 @@ func (t *Txn) unlessLost(err error) error {
 		return nil
 	}
 	if lost, isConflict := err.(*table.Conflict); isConflict {
-		t.conflict.CompareAndSwap(nil, &defeat{Conflict: lost})
+		t.conflict.CompareAndSwap(nil, lost)
 	} else if class := ClassOf(err); class == ClassRetriable || isAny(err, stops) {
 		return err
 	}
@@ -176,7 +174,7 @@ func (t *Txn) endAndRelease(ctx context.Context, o txn.EndOptions) (batch.Produc
 // and are flushed. Otherwise it returns the conflict, or why that is unknown.
 func (t *Txn) unlessOutdated(ctx context.Context, failure error) error {
 	p := t.producer
-	if lost := t.lostTo(); lost != nil {
+	if lost := t.conflict.Load(); lost != nil {
 		return lost
 	}
 	if !t.usesTables.Load() {
@@ -205,43 +203,15 @@ func (storeInside) UnlessOutdated(ctx context.Context, t *Txn, failure error) er
 	return t.unlessOutdated(ctx, failure)
 }
 
-// hasPanickedOnOutdated reports whether a function that has not returned had read outdated values.
-func (t *Txn) hasPanickedOnOutdated(ctx context.Context) bool {
-	_ = t.unlessOutdated(ctx, errGoexit) // Without a conflict, the panic goes on.
-	return t.lostTo() != nil
-}
-
-// defeat is the conflict of a transaction.
-type defeat struct {
-	*table.Conflict
-	mu   sync.Mutex  // leaf
-	kept []*Delivery // that the abort has not released, because the next run accepts them again
-}
-
-// lostTo returns the conflict of a transaction, or nil. t may be nil.
-func (t *Txn) lostTo() *table.Conflict {
-	if t == nil || t.conflict.Load() == nil {
-		return nil
-	}
-	return t.conflict.Load().Conflict
-}
-
 // keepForNextRun reports whether a delivery stays locked after the abort, so that a conflict costs it no attempt.
 func (t *Txn) keepForNextRun(d *Delivery) bool {
-	lost := t.conflict.Load()
-	if lost == nil || t.parent == nil {
+	if t.parent == nil || t.conflict.Load() == nil {
 		return false
 	}
-	lost.mu.Lock()
-	defer lost.mu.Unlock()
-	lost.kept = append(lost.kept, d)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.kept = append(t.kept, d)
 	return true
-}
-
-func (d *defeat) deliveries() []*Delivery {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.kept
 }
 
 // reruns has what the runs of one function share from its first conflict on.

@@ -239,6 +239,10 @@ func (v *View) checkRow(r *row, producer int64, at stage) (isValid bool, blocker
 			return false, new(e.run.writer)
 		}
 	}
+	if !r.isRead && at == beforeAppend && len(t.partitions) == 1 { // That saves a cache miss in the index.
+		r.partition = 0
+		return true, nil
+	}
 	var fewValues [2]located
 	values := t.values(fewValues[:0], r.digest, records, nil)
 	if r.isRead && (r.isTorn || r.seen != versionOf(values)) && !v.hasOnlyExpired(r, values, records) {

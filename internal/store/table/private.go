@@ -8,34 +8,22 @@ import (
 )
 
 // Private is a table with one user on one goroutine, who is its only writer, and keeps state of its own beside the index,
-// with only the digests of the keys. So it reads the index without a lock. Usage does not count it, and it needs no Close.
-//
-// It has no tail and no check. It keeps each value that was put until the index has passed the commit, and needs no
-// rollback, because an abort ends its use.
+// with only the digests of the keys. So it reads the index without a lock, and its reads are not checked. Usage does not
+// count it, and it needs no Close.
 type Private struct {
 	table *Table
+	work  *Work // of the user's transactions
 	query query // memory for Find
-
-	byKey   map[Digest]*change
-	keysMax int       // that byKey has had
-	unsent  []*change // of the ongoing transaction, in the order of their first Put
-	commits []commit  // that the index has not passed, the oldest first
-	bytes   int       // of the changes in byKey
-	free    []*change
-	spare   []*change // memory for the next unsent
 }
 
-// OpenPrivate returns a table that has read nothing yet.
-func (r *Registry) OpenPrivate(name string) (*Private, error) {
+// OpenPrivate returns a table that has read nothing yet. What is put goes into work.
+func (r *Registry) OpenPrivate(name string, work *Work) (*Private, error) {
 	id, err := r.check(name)
 	if err != nil {
 		return nil, err
 	}
-	return &Private{table: r.newTable(name, id), byKey: map[Digest]*change{}}, nil
+	return &Private{table: r.newTable(name, id), work: work}, nil
 }
-
-// Name returns the name of the topic.
-func (p *Private) Name() string { return p.table.name }
 
 // Load waits for the ongoing transactions with await, which returns once the ends are stable. It then reads the topic,
 // and shows each record to each. From time to time it calls afterRead, when the index has exactly the records so far.
@@ -52,37 +40,52 @@ func (p *Private) Load(ctx context.Context, await func(context.Context, []End) e
 	return p.table.Follow(ctx)
 }
 
+// Follow must be called after each commit, because the methods without a context read nothing.
+func (p *Private) Follow(ctx context.Context) error { return p.table.Explain(p.table.Follow(ctx)) }
+
+// Put is View.Put for a key with the digest d.
+func (p *Private) Put(d Digest, key, value []byte) error {
+	return p.work.View(p.table).put(d, key, value)
+}
+
 // Find returns the key and the value for a digest, or a nil value. It sees the calls of Put. The key is valid until the
 // next call, and the value is in the capacity of room if it fits there.
 func (p *Private) Find(ctx context.Context, d Digest, room []byte) (key, value []byte, err error) {
-	if c := p.byKey[d]; c != nil && !c.isUnsent { // Another producer may have changed the key after the commit.
-		if err := p.release(ctx); err != nil {
-			return nil, nil, err
-		}
-	}
-	if c := p.byKey[d]; c != nil {
-		return c.key(), copyInto(room, c.value()), nil
-	}
 	q := &p.query
-	*q = query{digest: d, key: q.key, room: room}
-	value, err = p.table.lookUp(ctx, q)
+	q.reuse(d)
+	q.room = room
+	value, err = p.work.View(p.table).find(ctx, q)
 	if _, isOfKey := err.(*KeyError); isOfKey {
 		return nil, nil, fmt.Errorf("the key %.100q has values in two partitions; send a tombstone for it to one of them", q.key)
 	}
 	return q.key, value, err
 }
 
-// Has reports whether the key with a digest has a value. It reads nothing, so it may miss the changes of other producers.
-func (p *Private) Has(d Digest) bool {
-	if c := p.byKey[d]; c != nil {
-		return !c.isDeleted
+// changed returns the row that the ongoing transaction has put for a digest, or nil.
+func (p *Private) changed(d Digest) *row {
+	for _, v := range p.work.views {
+		if i, found := v.byKey[d]; found {
+			return &v.rows[i]
+		}
 	}
-	var few [2]place
-	return len(p.table.index.find(few[:0], d)) > 0
+	return nil
 }
 
-// IsChanged reports whether Has knows the answer for a digest without the index.
-func (p *Private) IsChanged(d Digest) bool { return p.byKey[d] != nil }
+// Has reports whether the key with a digest has a value. It may miss the changes of other producers.
+func (p *Private) Has(d Digest) bool {
+	if r := p.changed(d); r != nil {
+		return !r.isDeleted
+	}
+	var few [4]recent
+	var fewValues [2]located
+	return len(p.table.values(fewValues[:0], d, p.table.tail.find(few[:0], d), nil)) > 0
+}
+
+// IsChanged reports whether the index may lack the last change of a digest.
+func (p *Private) IsChanged(d Digest) bool {
+	var few [4]recent
+	return p.changed(d) != nil || len(p.table.tail.find(few[:0], d)) > 0
+}
 
 // CountIndexed returns how many of some digests the index has, whatever the changes say. It is faster than that many calls
 // of Has, because its cache misses overlap.
@@ -98,4 +101,6 @@ func (p *Private) CountIndexed(digests []Digest) (n int) {
 }
 
 // Len returns the number of keys, or false while the index lacks some changes.
-func (p *Private) Len() (keys int, isKnown bool) { return p.table.index.count, len(p.byKey) == 0 }
+func (p *Private) Len() (keys int, isKnown bool) {
+	return p.table.index.count, p.work.puts == 0 && p.table.tail.records.count == 0
+}
