@@ -1,0 +1,179 @@
+package txn_test
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/txn"
+)
+
+var (
+	orders   = oncelog.TopicPartition{Topic: "orders"}
+	invoices = oncelog.TopicPartition{Topic: "invoices"}
+	state    = oncelog.TopicPartition{Topic: "__transaction_state"}
+)
+
+// This example runs transactions over two logs without a store, and loses power during one of them.
+func ExampleOpen() {
+	ctx := context.Background()
+	disk := oncelog.NewMemFS()
+	b := openBroker(ctx, disk)
+
+	// With TV2, each transaction has a new epoch, so the producer continues with the result of End.
+	producer := must(b.coordinator.InitProducerID(ctx, "shop", txn.InitOptions{}))
+	sell(ctx, b, producer, "apples")
+	producer = must(b.coordinator.End(ctx, "shop", producer, txn.EndOptions{Commit: true, TV2: true}))
+	sell(ctx, b, producer, "pears")
+	producer = must(b.coordinator.End(ctx, "shop", producer, txn.EndOptions{Commit: false, TV2: true}))
+	sell(ctx, b, producer, "plums")
+
+	// The power fails. The copy of the disk has only what was synced.
+	afterCrash := disk.CrashClone(oncelog.CrashOptions{})
+	b.close(ctx)
+	b = openBroker(ctx, afterCrash)
+	defer b.close(ctx)
+	fmt.Println("ongoing after the crash:", b.coordinator.Metrics().Ongoing)
+
+	// The ongoing transaction holds readers back until it times out, or until a new producer aborts it.
+	producer = must(b.coordinator.InitProducerID(ctx, "shop", txn.InitOptions{Wait: true}))
+	sell(ctx, b, producer, "figs")
+	must(b.coordinator.End(ctx, "shop", producer, txn.EndOptions{Commit: true, TV2: true}))
+
+	printCommitted(b.logs[orders])
+	printCommitted(b.logs[invoices])
+	// Output:
+	// ongoing after the crash: 1
+	// orders-0 0 apples
+	// orders-0 6 figs
+	// invoices-0 0 apples
+	// invoices-0 6 figs
+}
+
+// sell sends one batch to each partition, as a client would. Sequences begin at 0 in each epoch and partition.
+func sell(ctx context.Context, b *broker, producer batch.Producer, fruit string) {
+	var builder batch.Builder
+	builder.Reset(nil, batch.BuilderOptions{Producer: producer, BaseSequence: 0, Transactional: true})
+	builder.Add(time.Now().UnixMilli(), nil, []byte(fruit))
+	records := must(builder.Finish())
+	must(b.produce(ctx, "shop", orders, records))
+	must(b.produce(ctx, "shop", invoices, records))
+}
+
+// printCommitted prints the records of a log, without markers and without ongoing or aborted transactions.
+func printCommitted(l *log.Log) {
+	var records batch.Records
+	defer records.Close()
+	for offset := l.Frontiers().LogStart; offset < l.Frontiers().LastStable; {
+		fetched := must(l.Read(offset, log.ReadOptions{Isolation: log.ReadCommitted}))
+		for b := range fetched.Batches() {
+			aborted := slices.ContainsFunc(fetched.Aborted, func(t index.AbortedTxn) bool {
+				return t.ProducerID == b.ProducerID() && t.First <= b.BaseOffset() && b.BaseOffset() < t.Last
+			})
+			if aborted || b.IsControl() {
+				continue
+			}
+			for records.Reset(b); records.Next(); {
+				if r := records.Record(); r.Offset >= offset { // The first batch may begin earlier.
+					fmt.Println(l.Partition(), r.Offset, string(r.Value))
+				}
+			}
+			must(b, records.Err())
+		}
+		offset = fetched.NextOffset()
+		fetched.Close()
+	}
+}
+
+// broker implements txn.Participants. Its partitions never change, so it needs no lock.
+type broker struct {
+	logs        map[oncelog.TopicPartition]*log.Log
+	ids         *log.Log // Each offset of this log is a reserved producer id.
+	coordinator *txn.Coordinator
+}
+
+// openBroker opens all logs first, because the coordinator recovers their transactions.
+func openBroker(ctx context.Context, disk oncelog.FS) *broker {
+	b := &broker{logs: map[oncelog.TopicPartition]*log.Log{}}
+	for _, tp := range []oncelog.TopicPartition{orders, invoices, state} {
+		b.logs[tp] = must(log.Open(tp.String(), log.Options{FS: disk}))
+	}
+	b.ids = must(log.Open("ids", log.Options{FS: disk}))
+	b.coordinator = must(txn.Open(ctx, txn.Options{}, b))
+	return b
+}
+
+// close closes the coordinator first, because it writes to the logs.
+func (b *broker) close(ctx context.Context) {
+	b.coordinator.Close()
+	for _, l := range b.logs {
+		must(l.Close(ctx))
+	}
+	must(b.ids.Close(ctx))
+}
+
+// produce appends a transactional batch. It gets the guard before it calls the coordinator, so that the log
+// refuses the batch if the transaction ends in between.
+func (b *broker) produce(ctx context.Context, id string, tp oncelog.TopicPartition, records batch.Batch) (log.Appended, error) {
+	l, err := b.Partition(tp)
+	if err != nil {
+		return log.Appended{}, err
+	}
+	guard, first, err := l.Guard(records.Producer(), records.BaseSequence(), true)
+	if err == nil && first {
+		err = b.coordinator.Enlist(ctx, id, records.Producer(), []oncelog.TopicPartition{tp})
+	}
+	if err != nil {
+		return log.Appended{}, err
+	}
+	return l.Append(ctx, records, log.AppendOptions{Guard: guard})
+}
+
+func (b *broker) Partition(tp oncelog.TopicPartition) (*log.Log, error) {
+	if l, ok := b.logs[tp]; ok {
+		return l, nil
+	}
+	return nil, txn.ErrPartitionGone
+}
+
+// Create is called only for a missing internal topic. Here that is __consumer_offsets, which only groups need.
+func (b *broker) Create(_ context.Context, name string) error {
+	return fmt.Errorf("this broker has no topic %s", name)
+}
+
+func (b *broker) All() iter.Seq[oncelog.TopicPartition] { return maps.Keys(b.logs) }
+func (b *broker) StatePartitions() int                  { return 1 }
+func (b *broker) OffsetsPartitions() int                { return 1 }
+
+// Barrier syncs the logs, because nothing else orders the writes to separate logs.
+func (b *broker) Barrier(ctx context.Context, set, _ []oncelog.TopicPartition) error {
+	for _, tp := range set {
+		if l, ok := b.logs[tp]; ok {
+			if err := l.Sync(ctx); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (b *broker) ReserveIDs(ctx context.Context, n int) (int64, error) {
+	appended, err := b.ids.AppendRecords(ctx, make([]batch.DraftRecord, n), log.AppendOptions{})
+	return appended.BaseOffset, err
+}
+
+func (b *broker) Reserved(id int64) bool { return 0 <= id && id < b.ids.Frontiers().Durable }
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
