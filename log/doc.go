@@ -2,8 +2,8 @@
 // offsets, in Kafka's segment files. It also maintains the state that must match them:
 // indexes, producer state, leader epochs and frontiers.
 //
-// Use it for a single log, or to build your own storage. Package oncelog adds topics, transactions over
-// several logs, consumer groups and compaction. docs/getting-started/log.md is a tutorial.
+// Use it for a single log, or to build your own storage. Package txn adds transactions over several logs, and
+// package oncelog also topics, consumer groups and compaction. docs/getting-started/log.md is a tutorial.
 //
 // # The calls that most programs need
 //
@@ -42,6 +42,18 @@
 // DurabilityOS it is the log end. In a replicated log, the caller moves it. The last stable offset is the first
 // offset of the oldest transaction that has no marker below the high watermark. If there is no such transaction
 // below the high watermark, the two are equal.
+//
+// # Transactions
+//
+// Package txn commits and aborts transactions over several logs, and lists the calls that write one. To read only
+// committed records, call [Log.Read] with [ReadCommitted], and continue at [Fetched.NextOffset] until you reach the
+// last stable offset. The result has the batches as they are stored, so skip two kinds of [Fetched.Batches]:
+//
+//   - Markers, for which [batch.Batch.IsControl] is true.
+//   - Aborted batches. Fetched.Aborted has an entry with their ProducerID, whose First and Last enclose their
+//     BaseOffset.
+//
+// Decode the other batches with [batch.Records].
 //
 // # Startup
 //

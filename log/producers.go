@@ -56,7 +56,7 @@ func (l *Log) HasOngoing(p batch.Producer) bool {
 // Guard returns the value for AppendOptions.Guard, which a transaction's first batch in this log needs. Get the
 // guard, have the coordinator confirm that the partition belongs to the transaction, and then append. Any
 // transactional batch or marker of the producer invalidates the guard, so the append fails if the transaction
-// has ended in between.
+// has ended in between. The coordinator's call is txn.Coordinator.Enlist with tv2, and otherwise Verify.
 //
 // needed is false if the transaction is already ongoing in this log. Set tv2 for a producer that uses version 2
 // of Kafka's transaction protocol.

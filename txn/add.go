@@ -28,7 +28,8 @@ func (c *Coordinator) AddPartitions(ctx context.Context, id string, p batch.Prod
 
 // Enlist is AddPartitions for version 2 of Kafka's transaction protocol, in which a producer writes
 // without adding partitions first, and its epoch rises with every transaction. Store.Append calls
-// Enlist for a transaction's first batch in each partition.
+// Enlist for a transaction's first batch in each partition. Without a store, call it between
+// [log.Log.Guard] and [log.Log.Append], if the guard is needed.
 func (c *Coordinator) Enlist(ctx context.Context, id string, p batch.Producer, partitions []storage.TopicPartition) error {
 	return c.add(ctx, id, p, partitions, true)
 }

@@ -13,6 +13,24 @@
 //	  │         └──┼──▶ PrepareAbort ──▶ CompleteAbort ──┤
 //	  └────────────┴─────────────────────────────────────┘
 //
+// # Using the coordinator without a store
+//
+// Open the logs with [log.Open], implement [Participants] for them, and call [Open]. With version 2 of Kafka's
+// transaction protocol, a producer then takes these steps:
+//
+//  1. [Coordinator.InitProducerID] returns its identity.
+//  2. It builds batches whose [batch.BuilderOptions] have that Producer, Transactional, and a BaseSequence. That is
+//     the number of records that it has sent to the partition under this identity, so it begins at 0.
+//  3. For each batch, call [log.Log.Guard] with tv2 set. If the guard is needed, call [Coordinator.Enlist] next.
+//     Then call [log.Log.Append] with the guard in its options.
+//  4. When all appends have returned, [Coordinator.End] with EndOptions.TV2 commits or aborts. It returns the
+//     identity for the next transaction, which begins at step 2.
+//
+// With version 1, the producer calls [Coordinator.AddPartitions] and [Coordinator.AwaitAdded] before it writes to a
+// partition. [Coordinator.Verify] replaces Enlist, tv2 and TV2 are false, and the identity stays the same.
+//
+// Package log describes how to read only the committed records. To stop, close the coordinator before the logs.
+//
 // # Committing and aborting
 //
 // The coordinator appends the decision (Prepare…), a marker in each partition, and the

@@ -57,7 +57,8 @@ type Options struct {
 	// Torn reports whether a partition may have lost records that were only in the page cache when the power
 	// failed. Open aborts the ongoing transactions in such partitions. If the partition belongs to the
 	// transaction log, its ids get new producer ids, which fences their producers. If Torn is nil, no partition
-	// has lost records.
+	// has lost records. After a crash, return true for each log with log.DurabilityOS, unless you know that the
+	// machine kept running.
 	Torn func(storage.TopicPartition) bool
 	// Whole is called by Open when those aborts and new producer ids are durable, unless it is nil. Torn need
 	// not report the same partitions at the next Open.
@@ -115,27 +116,35 @@ func (o Options) withDefaults() Options {
 // transaction log and of committed offsets. Its methods must be safe for concurrent use.
 //
 // All partitions of a transaction are logs in this process, and a log must belong to one coordinator only.
+//
+// The transaction log is the topic __transaction_state, with partitions from 0 on. One is enough. Open each with
+// log.Open and the zero log.Config, because retention would delete the coordinator's state. The coordinator prunes
+// them itself. Only AddOffsets and OffsetsPartition need __consumer_offsets, so other programs can leave it out.
 type Participants interface {
 	// Partition returns the open log of a partition. It returns ErrPartitionGone if the topic was deleted or
 	// never created, and ErrPartitionElsewhere if the partition exists but is not here. The coordinator treats
 	// all other errors as temporary.
 	Partition(storage.TopicPartition) (*log.Log, error)
-	// Create creates an internal topic if it does not exist.
+	// Create creates all partitions of an internal topic if it does not exist. The coordinator calls it when it
+	// first needs a topic for which Partition returns ErrPartitionGone.
 	Create(ctx context.Context, name string) error
-	// All iterates over the available partitions.
+	// All iterates over the available partitions, including those of the internal topics.
 	All() iter.Seq[storage.TopicPartition]
 	// StatePartitions and OffsetsPartitions return the partition counts of __transaction_state and
-	// __consumer_offsets. The counts must not change.
+	// __consumer_offsets. The counts must be at least 1, and must not change, even across restarts.
 	StatePartitions() int
 	OffsetsPartitions() int
 	// Barrier orders writes across a crash. A record that is appended after the call, to the transaction log or
 	// to a partition in next, must not survive a crash without the records that were appended to the partitions
-	// in set before the call. If one journal orders all these partitions, Barrier can return at once. It must
-	// not keep the slices.
+	// in set before the call. If one journal orders all these partitions, Barrier can return at once. With logs
+	// from log.Open, call Sync on each log of set, and skip the partitions that are gone. Barrier must not keep
+	// the slices.
 	Barrier(ctx context.Context, set, next []storage.TopicPartition) error
-	// ReserveIDs durably reserves n consecutive new producer ids, and returns the first.
+	// ReserveIDs durably reserves n consecutive new producer ids, and returns the first. Ids are not negative,
+	// and must never be reserved twice, even after a crash.
 	ReserveIDs(ctx context.Context, n int) (first int64, err error)
-	// Reserved reports whether a producer id was reserved by ReserveIDs.
+	// Reserved reports whether a producer id was reserved by ReserveIDs, also before a restart. Open aborts a
+	// transaction that the transaction log does not know only if its producer id was reserved.
 	Reserved(id int64) bool
 }
 
