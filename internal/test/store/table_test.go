@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"os"
 	"strings"
@@ -436,6 +437,29 @@ func TestTable_ReadOnlyStoreAndBackup(t *testing.T) {
 			wantOld(nil, err)
 		} else {
 			wantOld(table.Get(t.Context(), []byte("50")))
+		}
+	})
+}
+
+// The writer removes a file that the read-only store has listed, but has not opened yet.
+func TestTable_ReadOnlyStoreAfterSegmentIsRemoved(t *testing.T) {
+	mem := oncelog.NewMemFS()
+	withTableBed(t, oncelog.Options{FS: mem}, nil, func(t *testing.T, b tableBed) {
+		check(b.CreateTopic(t.Context(), "small", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact | oncelog.CleanupDelete, SegmentBytes: 1 << 20}))
+		tp := oncelog.TopicPartition{Topic: "small"}
+		for i := range 12 {
+			must(b.writer.SendAndWait(t.Context(), tp.Topic, entry(fmt.Sprint(i), strings.Repeat("v", 400<<10))))
+		}
+		time.Sleep(time.Minute) // A checkpoint follows, so Open reads none of the older segments.
+		reader := must(oncelog.Open("data", oncelog.Options{FS: mem, ReadOnly: true}))
+		defer reader.Close(context.Background())
+		must(must(b.Find(tp)).DeleteRecords(t.Context(), 7))
+		time.Sleep(time.Minute)
+
+		_, err := reader.OpenTable(t.Context(), tp.Topic)
+		wantIs(t, err, fs.ErrNotExist)
+		if err != nil && strings.Count(err.Error(), "open the directory again") != 1 {
+			t.Errorf("OpenTable returns %q, which must say once to open the directory again", err)
 		}
 	})
 }
