@@ -48,32 +48,19 @@ func parse(key, value []byte) (cents uint32, err error) {
 	return uint32(n), nil
 }
 
-// joiner matches orders with their payments. It has one worker, so its state needs no lock. The halves that wait are in a
-// map, because closeWindows walks through them. Every change of that is also sent to the topic "waiting", in the
-// transaction that has the receipts and the positions in the inputs. The map is ahead of that commit, so requests read the
-// table "status" instead.
+// joiner matches orders with their payments. The table "waiting" has the halves that lack their partner. Its changes are
+// committed together with the receipts and the positions in the inputs.
 type joiner struct {
-	window  time.Duration
-	waiting map[string]half
+	window time.Duration
+	swept  time.Time // when closeWindows has last read the table
 }
 
 func join(ctx context.Context, store *oncelog.Store, window time.Duration) error {
-	j := &joiner{window: window, waiting: map[string]half{}}
+	j := &joiner{window: window}
 	return store.RunPipeline(ctx, oncelog.PipelineOptions{
-		Group: "join", Topic: "orders", MoreTopics: []string{"payments"}, Tables: []string{"status"},
-		Load: func(ctx context.Context) error { return store.ReadTopic(ctx, "waiting", j.load) },
+		Group: "join", Topic: "orders", MoreTopics: []string{"payments"}, Tables: []string{"status", "waiting"},
 		Tick: j.closeWindows,
 	}, j.handle)
-}
-
-func (j *joiner) load(r *oncelog.Record) error {
-	var h half
-	if r.Value == nil || json.Unmarshal(r.Value, &h) != nil { // The key was deleted, or another program has written it.
-		delete(j.waiting, string(r.Key))
-		return nil
-	}
-	j.waiting[string(r.Key)] = h
-	return nil
 }
 
 // handle gets the records of both inputs in no common order, so it compares their timestamps.
@@ -84,47 +71,49 @@ func (j *joiner) handle(_ context.Context, r *oncelog.Record, out *oncelog.Outpu
 	}
 	order := string(r.Key)
 	this := half{Topic: r.Topic, Cents: cents, Milli: r.Timestamp}
-	other, found := j.waiting[order]
+	var other half
+	stored, err := out.Get("waiting", r.Key)
+	if err == nil && stored != nil {
+		err = json.Unmarshal(stored, &other)
+	}
 	switch {
-	case !found:
-		return j.keep(out, order, this)
+	case err != nil:
+		return err
+	case stored == nil:
+		return keep(out, order, this)
 	case other.Topic != this.Topic && this.time().Sub(other.time()).Abs() <= j.window:
-		return errors.Join(settle(out, order, this, other), j.forget(out, order))
+		return errors.Join(settle(out, order, this, other), out.Put("waiting", r.Key, nil))
 	case this.Milli < other.Milli:
 		return settle(out, order, this)
 	}
-	return errors.Join(settle(out, order, other), j.keep(out, order, this))
+	return errors.Join(settle(out, order, other), keep(out, order, this))
 }
 
 // closeWindows gives up waiting for partners. After a restart, caughtUp stays behind the backlog, as the clock would not.
 func (j *joiner) closeWindows(_ context.Context, _ int, caughtUp time.Time, out *oncelog.Output) error {
-	for order, h := range j.waiting {
-		if caughtUp.Sub(h.time()) <= j.window+lateness {
-			continue
-		}
-		if err := errors.Join(settle(out, order, h), j.forget(out, order)); err != nil {
+	if caughtUp.Sub(j.swept) < j.window/10 { // Each reads the whole table, which is too much for every tick.
+		return nil
+	}
+	j.swept = caughtUp
+	return out.Each("waiting", nil, func(order, stored []byte) error {
+		var h half
+		if err := json.Unmarshal(stored, &h); err != nil || caughtUp.Sub(h.time()) <= j.window+lateness {
 			return err
 		}
-	}
-	return nil
+		return errors.Join(settle(out, string(order), h), out.Put("waiting", order, nil))
+	})
 }
 
-func (j *joiner) keep(out *oncelog.Output, order string, h half) error {
-	j.waiting[order] = h
+func keep(out *oncelog.Output, order string, h half) error {
 	open := receiptOf(order, h)
 	open.Status = "open"
-	return errors.Join(sendJSON(out, "waiting", order, h), putStatus(out, open))
-}
-
-func (j *joiner) forget(out *oncelog.Output, order string) error {
-	delete(j.waiting, order)
-	return out.Send("waiting", oncelog.Message{Key: []byte(order)})
+	return errors.Join(putJSON(out, "waiting", order, h), putJSON(out, "status", order, open))
 }
 
 // settle sends the receipt for one half or for both.
 func settle(out *oncelog.Output, order string, halves ...half) error {
 	r := receiptOf(order, halves...)
-	return errors.Join(sendJSON(out, "receipts", order, r), putStatus(out, r))
+	return errors.Join(sendJSON(out, "receipts", order, r), putJSON(out, "status", order, r))
 }
 
 func receiptOf(order string, halves ...half) receipt {
@@ -144,12 +133,12 @@ func receiptOf(order string, halves ...half) receipt {
 	return r
 }
 
-func putStatus(out *oncelog.Output, r receipt) error {
-	text, err := json.Marshal(r)
+func putJSON(out *oncelog.Output, table, key string, value any) error {
+	text, err := json.Marshal(value)
 	if err != nil {
 		return err
 	}
-	return out.Put("status", []byte(r.Order), text)
+	return out.Put(table, []byte(key), text)
 }
 
 func sendJSON(out *oncelog.Output, topic, key string, value any) error {

@@ -153,6 +153,7 @@ func metricsOf(store *oncelog.Store) expvar.Func {
 			"request_ids":          m.OnceIDs,
 			"request_ids_max":      m.OnceIDsMax,
 			"table_bytes":          m.TableBytes,
+			"table_conflicts":      m.TableConflicts,
 			"ongoing_transactions": store.Transactions().Metrics().Ongoing,
 		}
 	}
