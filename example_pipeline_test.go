@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
@@ -64,10 +63,9 @@ func ExampleStore_RunPipeline_totals() {
 	// bob 8
 }
 
-// addUp keeps the total of each customer in a table. A payment has its customer as its key.
+// addUp keeps the total of each customer, who is the key of a payment.
 func addUp(ctx context.Context, store *oncelog.Store) error {
-	table := oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, SegmentBytes: 128 << 20, IndexIntervalBytes: 1024, CompactionLagMax: time.Hour}
-	if err := errors.Join(store.EnsureTopic(ctx, "totals", table), store.EnsureTopic(ctx, "dead", oncelog.TopicConfig{})); err != nil {
+	if err := errors.Join(store.EnsureTopic(ctx, "totals", tableConfig), store.EnsureTopic(ctx, "dead", oncelog.TopicConfig{})); err != nil {
 		return err
 	}
 	o := oncelog.PipelineOptions{Group: "totals", Topic: "payments", Tables: []string{"totals"}, StopAtEnd: true}
@@ -107,7 +105,7 @@ func ExampleAck_WaitHandled() {
 	// Output: 17
 }
 
-// pay stores a payment, and returns a total that includes it. totals is the result of store.OpenTable(ctx, "totals").
+// pay stores a payment, and returns a total that includes it.
 func pay(ctx context.Context, producer *oncelog.Producer, totals *oncelog.Table, payment oncelog.Message) ([]byte, error) {
 	ack, err := producer.Send(ctx, "payments", payment)
 	if err != nil {
@@ -235,10 +233,8 @@ func ExampleStore_RunPipeline_deduplicate() {
 	// dead: r2=ten
 }
 
-// deduplicate has one worker, so it finds a repeated id in any partition. The retention of its table decides how long an id
-// is remembered.
+// deduplicate finds a repeated id in any partition. The retention of its table decides how long an id is remembered.
 func deduplicate(ctx context.Context, store *oncelog.Store) error {
-	forADay := oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact | oncelog.CleanupDelete, RetentionAge: 24 * time.Hour, SegmentAge: time.Hour}
 	if err := store.EnsureTopic(ctx, "seen", forADay); err != nil {
 		return err
 	}

@@ -3,11 +3,15 @@ package oncelog_test
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
@@ -22,7 +26,7 @@ func TestLibraryTutorial(t *testing.T) {
 	const page = "docs/getting-started/library.md"
 	const loopHead = "package main\n\nimport (\n\t\"context\"\n\t\"fmt\"\n\n\t\"github.com/oncelog/oncelog\"\n)\n\n"
 	dir := t.TempDir()
-	loop := saveGoBlock(t, pipelineGuide, 6, loopHead, filepath.Join(dir, "loop.go"))
+	loop := saveGoBlock(t, pipelineGuide, 3, loopHead, filepath.Join(dir, "loop.go"))
 	runPage(t, page, filepath.Join(dir, "billing"), 3, loop)
 }
 
@@ -52,13 +56,13 @@ func TestProfileGuide(t *testing.T) {
 	build(t, filepath.Join(dir, "program"), main, profiles)
 }
 
-// TestPipelineGuide checks that the guide shows the code of the examples, in all blocks but the first and the loop.
+// TestPipelineGuide checks that the guide shows the code of the examples, in all blocks but the loop.
 func TestPipelineGuide(t *testing.T) {
 	example, err := os.ReadFile("example_pipeline_test.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, nth := range []int{1, 2, 3, 4, 5, 7} {
+	for _, nth := range []int{0, 1, 2} {
 		if block := goBlock(t, pipelineGuide, nth); !strings.Contains(string(example), block) {
 			t.Errorf("example_pipeline_test.go lacks this code of %s:\n%s", pipelineGuide, block)
 		}
@@ -73,10 +77,20 @@ func TestLogTutorial(t *testing.T) {
 
 // TestQueueGuide checks that the guide of the worker pool shows the code of its example.
 func TestQueueGuide(t *testing.T) {
-	const page = "docs/how-to/queues.md"
-	example, err := os.ReadFile("example_pool_test.go")
-	if err != nil {
-		t.Fatal(err)
+	wantCodeOf(t, "docs/how-to/queues.md", "example_pool_test.go")
+}
+
+// TestTableGuide does the same for tables.
+func TestTableGuide(t *testing.T) {
+	wantCodeOf(t, "docs/how-to/tables.md", "example_table_test.go", "example_pipeline_test.go")
+}
+
+// wantCodeOf checks that each block of Go code in a page is part of one of the files.
+func wantCodeOf(t *testing.T, page string, files ...string) {
+	t.Helper()
+	var example []byte
+	for _, name := range files {
+		example = append(example, must(os.ReadFile(name))...)
 	}
 	blocks, err := tutorial.Blocks(page, "go")
 	if err != nil || len(blocks) == 0 {
@@ -84,7 +98,7 @@ func TestQueueGuide(t *testing.T) {
 	}
 	for _, block := range blocks {
 		if !strings.Contains(string(example), block) {
-			t.Errorf("example_pool_test.go lacks this code of %s:\n%s", page, block)
+			t.Errorf("%v lack this code of %s:\n%s", files, page, block)
 		}
 	}
 }
@@ -171,4 +185,47 @@ func TestExamples_TakeAnyRecord(t *testing.T) {
 		}
 		check(store.Close(ctx))
 	}
+}
+
+// TestTableGuide_SweepKeepsRenewedRow changes a row after Each has passed it to the sweep.
+func TestTableGuide_SweepKeepsRenewedRow(t *testing.T) {
+	ctx := t.Context()
+	store := must(oncelog.Open("data", oncelog.Options{FS: oncelog.NewMemFS()}))
+	defer store.Close(ctx)
+	carts := must(openTable(ctx, store, "carts", tableConfig))
+	defer carts.Close()
+	sendPairs(ctx, store, "carts", "alice=empty")
+	renew := sync.OnceFunc(func() { sendPairs(ctx, store, "carts", "alice=apples") })
+	check(sweep(ctx, store, carts, func(value []byte) bool {
+		renew()
+		return string(value) == "empty"
+	}))
+	if got := must(carts.Get(ctx, []byte("alice"))); string(got) != "apples" {
+		t.Errorf("the row is %q after the sweep, want apples", got)
+	}
+}
+
+// TestTableGuide_RowsExpire puts a row each hour. With the guide's settings, each stays for 24 to about 30 hours.
+func TestTableGuide_RowsExpire(t *testing.T) {
+	sample.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		store := must(oncelog.Open("data", oncelog.Options{FS: oncelog.NewMemFS(), JournalBytes: 4 << 20}))
+		defer store.Close(ctx)
+		requests := must(openTable(ctx, store, "requests", forADay))
+		defer requests.Close()
+		for now := range 60 {
+			check(store.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error {
+				return tx.Put(ctx, requests, fmt.Append(nil, now), []byte("done"))
+			}))
+			for hour := range now {
+				age := now - hour
+				exists := must(requests.Get(ctx, fmt.Append(nil, hour))) != nil
+				if (age < 24 && !exists) || (age > 31 && exists) {
+					t.Fatalf("the row of hour %d exists at the age of %d hours: %v", hour, age, exists)
+				}
+			}
+			time.Sleep(time.Hour)
+		}
+	})
 }

@@ -147,6 +147,7 @@ file, which has one of these forms:
 --undo takes the output of a reset of the same group, and restores its old
 offsets. Both flags read tables and JSON, and delete the group's offset where
 the file has - or null. No reset keeps metadata, except the mark of a pipeline.
+A pipeline that is moved back applies its input to its tables a second time.
 
 In a share group, a reset sets the start offsets. All records from there on are
 delivered again, including accepted ones, and their delivery counts start over.
