@@ -103,9 +103,19 @@ func (h *handle) logInOrder(ctx context.Context, l *log.Log, d *decision) (posit
 	data := h.c.stageOf(h.n, &d.found)
 	if d.target.State == PrepareCommit {
 		if err := h.c.orderPartitions(ctx, h.n, &d.found, d.durable); err != nil {
-			return position{}, fmt.Errorf("%w: order the data before its commit: %w", ErrUnavailable, err)
+			return position{}, fmt.Errorf("%w: order the data before its commit: %w", ErrUnavailable, beforeDecision{err})
 		}
 	}
 	data.assertBeforeDecision(d)
 	return h.write(ctx, l, &d.target, &d.found, d.durable)
 }
+
+// beforeDecision matches all that its error matches, except log.ErrOutcomeUnknown. The caller would take that for the
+// outcome of its commit, and leave the transaction ongoing instead of aborting it.
+type beforeDecision struct{ error }
+
+func (e beforeDecision) Is(target error) bool {
+	return target != log.ErrOutcomeUnknown && errors.Is(e.error, target)
+}
+
+func (e beforeDecision) As(target any) bool { return errors.As(e.error, target) }
