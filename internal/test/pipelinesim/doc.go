@@ -1,7 +1,8 @@
 // Package pipelinesim tests that Store.RunPipeline processes each record exactly once while its commits overlap. It
-// runs on a file system in memory. The seeds take turns with three workloads. That of package totals keeps state in its
+// runs on a file system in memory. The seeds take turns with four workloads. That of package totals keeps state in its
 // handler. The second adds up two inputs in windows of time, with MoreTopics, Flush and Tick. The third keeps the totals
 // in a table, deletes keys and joins, while other goroutines look keys up, rewrite the joined table and compact all tables.
+// The fourth is that of package ledger, whose histories differ as the last section says.
 //
 // A history has a few lives of a store, and each life has a few rounds. In a round, a call with a random number of
 // workers runs while transactions add input, and a consumer follows the output. At a random file operation or record,
@@ -27,4 +28,11 @@
 //
 // A seed fixes the store and the events, but not the records or the order of the goroutines. Add -count=1000 to
 // repeat a failure. The test leaves out clusters, tiered storage and timeouts of transactions.
+//
+// # Ledgers
+//
+// Package ledger describes its workload and its check, which begins each round. A round has up to 64 callers beside a pool
+// and up to four workers. Its event is a crash, a failed sync, a full disk, the end of the context, a foreign transaction that
+// stays ongoing for over a minute, or a failed sync in a table that Store.Reopen follows. Again, a call may fail only if the
+// event explains that. Half of these histories run on the real clock, and only their disks fail without a crash.
 package pipelinesim

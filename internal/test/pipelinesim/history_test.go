@@ -9,11 +9,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/ledger"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/test/totals"
@@ -24,17 +24,26 @@ var (
 	runner = rig.NewRunner(flag.CommandLine, "pipelinesim", run, (*counts).add)
 	// running is the test that uses runner. Package synctest needs it.
 	running *testing.T
-	// overlaps is the sum of that count over all histories.
-	overlaps atomic.Int64
+	// reached has a key for each situation that a history has counted.
+	reached sync.Map
 )
+
+// situations must each occur in a run, or else the histories are too tame.
+var situations = []string{
+	"overlaps", "functions run again", "records replayed by workers", "jobs repeated by the pool", "conflicts of Producer.Transact",
+	"lookups before a flush", "lookups behind ongoing transactions", "transactions that only read", "errors of functions", "panics",
+	"contexts that end", "foreign transactions", "partitions added to names",
+}
 
 func TestHistories(t *testing.T) {
 	running = t
-	n := sample.Size[int64](300, 15)
+	n := sample.Size[int64](400, 20)
 	runner.Test(t, n, n)
 	isReplay := flag.Lookup("pipelinesim.seed").Value.String() != "0"
-	if !isReplay && overlaps.Load() == 0 {
-		t.Error("no commit has overlapped the next transaction")
+	for _, what := range situations {
+		if _, isReached := reached.Load(what); !isReplay && !isReached {
+			t.Errorf("the histories have had no %s", what)
+		}
 	}
 }
 
@@ -75,6 +84,8 @@ type model struct {
 	seen [totals.PartitionsMax][]string // output that the consumer has read
 
 	lookedUp []string // the ends of the lines whose totals a table has returned
+
+	ledger []ledger.Promise
 }
 
 func run(seed uint64, _ bool) (counts, *rig.Violation) {
@@ -82,9 +93,12 @@ func run(seed uint64, _ bool) (counts, *rig.Violation) {
 	// The outer guard has the real clock, and the inner one recovers the panics of play.
 	var stopped *rig.Violation
 	leaked := rig.Guard(seed, new([]string), func() {
+		if hasRealClock(seed) {
+			h.play()
+			return
+		}
 		synctest.Test(running, func(*testing.T) { stopped = rig.Guard(seed, new([]string), h.play) })
 	})
-	overlaps.Add(int64(h.counts["overlaps"]))
 	for _, v := range []*rig.Violation{h.violation, stopped, leaked} {
 		if v != nil {
 			v.Trace = h.trace
@@ -104,6 +118,7 @@ func (h *history) count(what string, n int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.counts[what] += n
+	reached.Store(what, nil)
 }
 
 // failf records a violation. Any goroutine may call it.
@@ -131,14 +146,20 @@ func pick[T any](h *history, from ...T) T { return from[h.rng.IntN(len(from))] }
 
 func (h *history) play() {
 	h.configure()
+	if isLedger(h.seed) {
+		h.playLedger()
+		return
+	}
 	for range 2 + h.rng.IntN(3) {
 		h.live(func(l *life) {
+			l.begin()
 			for rounds := 1 + h.rng.IntN(3); rounds > 0 && !l.isDamaged(); rounds-- {
 				l.playRound(pick(h, events...))
 			}
 		})
 	}
 	h.live(func(l *life) {
+		l.begin()
 		ctx := context.Background()
 		h.must((&round{life: l}).call(ctx, oncelog.PipelineOptions{Workers: 1, StopAtEnd: true}))
 		result, err := l.check(ctx)
@@ -153,7 +174,7 @@ func (h *history) play() {
 // configure chooses the store and its topics.
 func (h *history) configure() {
 	const fsync, os = oncelog.DurabilityFsync, oncelog.DurabilityOS
-	h.workload = []workload{totalsWorkload, windowsWorkload, tablesWorkload}[h.seed%3]
+	h.workload = []workload{totalsWorkload, windowsWorkload, tablesWorkload, {}}[h.seed%workloads]
 	h.mem = vfs.NewMem()
 	h.mem.SetTuning(rig.Tuning(h.seed))
 	h.options = oncelog.Options{
@@ -167,7 +188,7 @@ func (h *history) configure() {
 		h.options.TailBytes = 256 << 10
 	}
 	h.topics.Partitions = 1 + h.rng.IntN(totals.PartitionsMax)
-	if h.rng.IntN(3) == 0 {
+	if h.rng.IntN(3) == 0 && !isLedger(h.seed) {
 		h.topics.Input = pick(h, fsync, fsync, os)
 		h.topics.State = pick(h, fsync, os)
 		h.topics.Output = pick(h, fsync, os)

@@ -21,11 +21,13 @@ type life struct {
 	*history
 	store      *oncelog.Store
 	ctx        context.Context // ends with the life
-	goroutines sync.WaitGroup  // end with ctx
-	syncYields int             // the longest duration of a sync
+	cancel     context.CancelFunc
+	goroutines sync.WaitGroup // end with ctx
+	syncYields int            // the longest duration of a sync
 
 	round      atomic.Pointer[round] // nil between rounds
 	failsSync  atomic.Bool           // the next sync fails
+	failsTable atomic.Bool           // the next sync of a segment in one of the ledger's tables fails
 	damaged    chan struct{}         // closed before the disk fails, after which any call may fail
 	isDead     atomic.Bool           // all file operations fail
 	isReplaced atomic.Bool           // the next life has its files, so the answers of this store no longer count
@@ -61,10 +63,12 @@ func yield(n int) {
 func (h *history) live(work func(*life)) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	l := &life{history: h, ctx: ctx, damaged: make(chan struct{}), syncYields: pick(h, 5, 50, 200)}
+	l := &life{history: h, ctx: ctx, cancel: cancel, damaged: make(chan struct{}), syncYields: pick(h, 5, 50, 200)}
 	failure := faultfs.Fault{
 		Kinds: []faultfs.Kind{faultfs.Sync}, Forever: true, Rand: rand.New(rand.NewPCG(h.rng.Uint64(), 0)),
-		Match: func(faultfs.Op) bool { return l.failsSync.Swap(false) },
+		Match: func(op faultfs.Op) bool {
+			return l.failsSync.Swap(false) || (isOfTable(op) && l.failsTable.Swap(false))
+		},
 	}
 	if h.survivesPower {
 		failure.Effect = faultfs.Lose
@@ -77,17 +81,8 @@ func (h *history) live(work func(*life)) {
 	defer func() {
 		l.isReplaced.Store(true)
 		l.halt()
-		cancel()
-		l.goroutines.Wait()
-		_ = l.store.Close(context.Background()) // It only waits for the first Close.
+		l.join()
 	}()
-	if h.workload.beside != nil && hasOngoing(l.store) {
-		h.count("starts with an ongoing transaction in a table", 1)
-	}
-	h.must(h.workload.create(ctx, l.store, h.topics))
-	h.must(l.feed(1, 20))
-	l.goroutines.Go(l.consume)
-
 	work(l)
 	if !l.isDamaged() && h.rng.IntN(4) == 0 {
 		h.tracef("close")
@@ -106,12 +101,33 @@ func (h *history) live(work func(*life)) {
 	h.must(nil)
 }
 
+// begin creates the topics of the workload, feeds it, and starts its consumer.
+func (l *life) begin() {
+	if l.workload.beside != nil && hasOngoing(l.store) {
+		l.count("starts with an ongoing transaction in a table", 1)
+	}
+	l.must(l.workload.create(l.ctx, l.store, l.topics))
+	l.must(l.feed(1, 20))
+	l.goroutines.Go(l.consume)
+}
+
 // halt ends the process, and waits until no goroutine writes to a mapping. Close cannot write to the dead disk. It only
 // ends the commits that wait for a retry, because the clock stands still while an abort waits for their mutex.
 func (l *life) halt() {
 	l.isDead.Store(true)
 	_ = l.store.Close(wait.Spent())
-	synctest.Wait()
+	if hasRealClock(l.seed) {
+		l.join()
+	} else {
+		synctest.Wait()
+	}
+}
+
+// join ends all goroutines of a process that has halted.
+func (l *life) join() {
+	l.cancel()
+	l.goroutines.Wait()
+	_ = l.store.Close(context.Background()) // It only waits for the first Close.
 }
 
 // beforeOperation is the hook of the file system.
@@ -119,6 +135,9 @@ func (l *life) beforeOperation(op faultfs.Op) error {
 	if r := l.round.Load(); r != nil {
 		if op.Kind == faultfs.Sync {
 			yield(l.syncYields)
+			if hasRealClock(l.seed) && rand.IntN(4) == 0 {
+				time.Sleep(rand.N(2 * time.Millisecond))
+			}
 		}
 		if op.Kind != faultfs.Read && op.Kind != faultfs.Stat {
 			r.step(&r.operationsLeft)
