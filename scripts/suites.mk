@@ -127,9 +127,9 @@ stress: bugs ## all operations concurrently under the race detector, for STRESST
 stress-fallbacks: ## the stress test on the disk of TMPDIR, without each optional system call or file system feature for FALLBACKTIME (10s)
 	$(GO) test -count=1 -tags $(TAGS) -timeout 0 -v -run '^TestFallbacks$$' ./internal/test/stress -stress.fallbacks=$(FALLBACKTIME) -share.bytes=$(or $(filter-out 0,$(SHARE)),1) -overlap=$(OVERLAP)
 
-kill: bugs ## kill -9 a process that appends to a real disk KILLS (300) times, and as often one that writes a single log, or runs a pipeline or a worker pool
+kill: bugs ## kill -9 a process that appends to a real disk KILLS (300) times, and as often one that writes a single log, or runs a pipeline, a worker pool or a ledger
 	$(GO) test -count=1 -tags '$(TAGS) plant' $(BUGS) -timeout 20m -run Planted ./internal/test/kill
-	$(GO) test -count=1 -tags $(TAGS) -timeout 0 -v -run '^(TestKill|TestOwnLog|TestPipeline|TestRunPipeline|TestPool|TestFailedJournal)$$' ./internal/test/kill -kill.rounds=$(KILLS) -kill.dir=$(KILLDIR) -share.bytes=$(SHARE) -overlap=$(OVERLAP) -many.cores=$(MANYCORES)
+	$(GO) test -count=1 -tags $(TAGS) -timeout 0 -v -run '^(TestKill|TestOwnLog|TestPipeline|TestRunPipeline|TestPool|TestLedger|TestFailedJournal)$$' ./internal/test/kill -kill.rounds=$(KILLS) -kill.dir=$(KILLDIR) -share.bytes=$(SHARE) -overlap=$(OVERLAP) -many.cores=$(MANYCORES)
 
 kill-sql: bugs ## kill and pause processes that write to a database and a store SQLKILLS (60) times, and compare the two
 	@scripts/install-databases.sh

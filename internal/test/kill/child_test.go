@@ -136,6 +136,8 @@ func runChild(what string) int {
 			err = runPipeline(context.Background(), line)
 		case runningTotals:
 			err = runTotals(context.Background(), line)
+		case ledgers:
+			err = runLedger(context.Background(), line)
 		case ownLogs:
 			err = runOwnLog(context.Background(), line)
 		case failingJournals:

@@ -16,7 +16,7 @@
 // and checks that each record was processed exactly once. Its work and its checks are in
 // package pipeline. A third one does the same for a worker pool, on a store and on a cluster.
 // A fourth one kills the writer of a log without a store. TestRunPipeline kills a process that calls
-// Store.RunPipeline with the workload of package totals.
+// Store.RunPipeline with the workload of package totals, and TestLedger one that runs package ledger.
 //
 // TestFailedJournal fails a sync of the journal during a commit. The child then deletes a topic and
 // tries to reopen partitions until it is killed, and every transaction must be whole or absent.

@@ -44,10 +44,10 @@ func TestRunPipeline(t *testing.T) {
 			o.Durability = oncelog.DurabilityOS
 		}
 		for range min(left, killsOfALife) {
-			o.killAfter(t, saysTotalsWork)
+			killAfter(t, runningTotals, o, saysTotalsWork)
 		}
 		o.Last = true
-		o.killAfter(t, saysTotalsRight)
+		killAfter(t, runningTotals, o, saysTotalsRight)
 		if err := os.RemoveAll(dir); err != nil {
 			t.Fatal(err)
 		}
@@ -55,8 +55,8 @@ func TestRunPipeline(t *testing.T) {
 }
 
 // killAfter starts a child, and kills it soon after a line.
-func (o totalsOrders) killAfter(t *testing.T, line string) {
-	v, err := start(t.Context(), runningTotals, o)
+func killAfter(t *testing.T, work string, orders any, line string) {
+	v, err := start(t.Context(), work, orders)
 	if err == nil {
 		err = v.await(line)
 	}
@@ -65,7 +65,7 @@ func (o totalsOrders) killAfter(t *testing.T, line string) {
 		err = v.kill(func() error { return nil })
 	}
 	if err != nil {
-		t.Fatalf("%+v: %v", o, err)
+		t.Fatalf("%+v: %v", orders, err)
 	}
 }
 
