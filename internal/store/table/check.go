@@ -65,7 +65,7 @@ const (
 // for the flush of the commits that the transaction has read.
 func (w *Work) Check(ctx context.Context, by Attempt) error { return w.conclude(ctx, by, afterAppend) }
 
-// CheckReads is Check for a transaction that will be aborted. It tells whether the failure came from values that were
+// CheckReads is Check for a transaction that will be aborted. It finds out whether the failure came from values that were
 // really in the tables together.
 func (w *Work) CheckReads(ctx context.Context, by Attempt) error {
 	return w.conclude(ctx, by, afterFailure)
@@ -190,7 +190,13 @@ func (v *View) check(by Attempt, at stage) (lost *row, blocker *writer, err erro
 	}
 	isUnchanged := at == afterAppend && v.checkedAt == changes
 	v.checkedAt = -1
-	for i := 0; i < len(v.rows) && !isUnchanged; i++ {
+	if isUnchanged {
+		return nil, nil, nil
+	}
+	for i := 0; i < len(v.rows) && v.isRead; i++ { // The cache misses then overlap.
+		t.touched += t.index.touch(v.rows[i].digest)
+	}
+	for i := range v.rows {
 		r := &v.rows[i]
 		if !r.isRead && (!r.isPut || at == afterFailure) {
 			continue

@@ -38,6 +38,8 @@ var exceptions = []dependency{
 	{"internal/store/catalog", "internal/tier"},
 	// All options get the same check of their units, which a program could do without.
 	{"txn/sqltx", "internal/basics/units"},
+	// A failed function gets the check of its tables that Producer.Transact gives it, which a program could do without.
+	{"txn/sqltx", "internal/basics/owner"},
 	// The helpers of the command's tests inject faults.
 	{"cmd/oncelog/internal/clitest", "internal/vfs/faultfs"},
 }
