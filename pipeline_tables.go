@@ -47,7 +47,8 @@ func (o *Output) Put(table string, key, value []byte) error {
 }
 
 // Each is Table.Each for one of PipelineOptions.Tables. It sees the worker's earlier calls of Put, and f may use the Output.
-// The rows that f gets count as read, as with Get, but rows that others add meanwhile cause no conflict.
+// The rows that f gets count as read, as with Get, also towards the limit of Txn.Put. But rows that others add meanwhile
+// cause no conflict.
 //
 // Each stops at the first error of f, and returns that. Its other errors are those of Get, with the same effect.
 func (o *Output) Each(table string, prefix []byte, f func(key, value []byte) error) error {
@@ -181,24 +182,58 @@ type replays struct {
 	claims table.Claims
 
 	kept, wasted int // records that were handled since the last look at their ratio
+	turnsLeft    int // transactions for which the worker still takes the pipeline's turn
+	hasTurn      bool
 }
 
-// replaySample is the number of handled records from which a worker judges its conflicts.
-const replaySample = 1000
+const (
+	// replaySample is the number of committed records from which a worker judges its conflicts.
+	replaySample = 1000
+	// turnsMax is for how many transactions a worker that keeps losing takes turns with the others that do.
+	turnsMax = 128
+)
 
-// begin prepares a transaction for its tables.
-func (r *replays) begin(t *Txn, mayReplay bool) {
-	r.txn = t
-	t.isRepeated = mayReplay
-	t.claims = &r.claims
-	t.usesTables.Store(true)
+// prepareTables prepares a new transaction for its tables.
+func (w *pipelineWorker) prepareTables() error {
+	r := &w.replays
+	r.txn = w.txn
+	w.txn.isRepeated = w.mayReplay()
+	w.txn.claims = &r.claims
+	w.txn.usesTables.Store(true)
+	return w.takeTurn()
 }
 
-// noteCommit follows the markers of a transaction with so many records. The next in line can then share their flush.
-func (r *replays) noteCommit(records int) {
+// takeTurn waits for the pipeline's turn, if the worker needs that and lacks it.
+func (w *pipelineWorker) takeTurn() error {
+	r := &w.replays
+	if r.turnsLeft == 0 || r.hasTurn {
+		return nil
+	}
+	r.turnsLeft--
+	select {
+	case w.turn <- struct{}{}:
+		r.hasTurn = true
+		return nil
+	case <-w.working.Done():
+		return w.working.Err()
+	}
+}
+
+// endTurn lets the next worker begin, if this one has the turn.
+func (w *pipelineWorker) endTurn() {
+	if w.replays.hasTurn {
+		w.replays.hasTurn = false
+		<-w.turn
+	}
+}
+
+// noteMarked follows the markers of a commit. The next in line can then share their flush.
+func (w *pipelineWorker) noteMarked() {
+	r := &w.replays
+	w.endTurn()
 	r.claims.Release()
 	r.starts = r.starts[:0]
-	r.kept += records
+	r.kept += w.count
 }
 
 // noteStart records that the transaction takes the present record of a source.
@@ -213,6 +248,7 @@ func (w *pipelineWorker) runWithReplays() error {
 	defer w.replays.claims.Release()
 	for {
 		err := w.run()
+		w.endTurn()
 		if err == nil || w.replays.txn == nil || w.replays.txn.conflict.Load() == nil {
 			return err
 		}
@@ -250,19 +286,26 @@ func (w *pipelineWorker) replay(lost *table.Conflict) error {
 	r.starts = r.starts[:0]
 	r.wasted += w.count
 	w.countMax = max(w.count/2, 1)
-	w.warnOfReplays(lost)
+	w.judgeReplays(lost)
+	r.claims.Suspend() // Its claims would make the worker lose that has the turn.
+	if err := w.takeTurn(); err != nil {
+		return err
+	}
 	return r.claims.Acquire(w.working, lost)
 }
 
-// warnOfReplays logs once for each pipeline that a worker handles most records twice.
-func (w *pipelineWorker) warnOfReplays(lost *table.Conflict) {
+// judgeReplays makes a worker take turns if it handles most records twice, and logs that once for each pipeline.
+func (w *pipelineWorker) judgeReplays(lost *table.Conflict) {
 	r := &w.replays
 	if r.kept < replaySample {
 		return
 	}
-	if 2*r.wasted > r.kept && !w.hasWarnedOfReplays.Swap(true) {
-		w.store.warnings().Warn("a pipeline handles most records twice, because others change the same keys; the result is right, "+
-			"but one worker, or an input that is partitioned by the keys that it changes, would be faster", "group", w.o.Group, "error", lost)
+	if 2*r.wasted > r.kept {
+		r.turnsLeft = turnsMax
+		w.replayWarning.Do(func() {
+			w.store.warnings().Warn("a pipeline handles most records twice, because others change the same keys; the result is right, "+
+				"but one worker, or an input that is partitioned by the keys that it changes, would be faster", "group", w.o.Group, "error", lost)
+		})
 	}
 	r.kept = 0
 	r.wasted = 0

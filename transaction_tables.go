@@ -26,9 +26,10 @@ var ErrConflict = table.ErrConflict
 // Commit and Prepare return ErrConflict unless all keys that the transaction has read are unchanged, also the absent ones.
 // So transactions have the effect of running one after the other, even those that only read. Until then, the values may be
 // of different moments, or of a commit that is not yet flushed. So act on them outside the transaction only after its
-// commit. The keys that Get has read count towards the limit of Put.
+// commit.
 //
-// It returns the errors of Table.Get, ErrInvalidOptions for a table of another store, ErrTxnEnded and ErrPrepared.
+// It returns the errors of Table.Get, ErrInvalidOptions for a table of another store, ErrTxnEnded and ErrPrepared. The keys
+// that it has read count towards the limit of Put, beyond which it returns batch.ErrTooLarge.
 func (t *Txn) Get(ctx context.Context, table *Table, key []byte) ([]byte, error) {
 	v, err := t.enterView(ctx, table)
 	if err != nil {

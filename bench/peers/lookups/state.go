@@ -43,14 +43,13 @@ func (t table) get(ctx context.Context, key []byte) ([]byte, error) { return t.t
 
 func (t table) update(ctx context.Context, o oncelog.PipelineOptions) error {
 	o.Tables = []string{stateTopic}
-	err := t.store.RunPipeline(ctx, o, func(_ context.Context, r *oncelog.Record, out *oncelog.Output) error {
+	return t.store.RunPipeline(ctx, o, func(_ context.Context, r *oncelog.Record, out *oncelog.Output) error {
 		value, err := increment(out.Get(stateTopic, r.Key))
 		if err != nil {
 			return err
 		}
 		return out.Put(stateTopic, r.Key, value)
 	})
-	return errors.Join(err, t.table.Sync(ctx))
 }
 
 func (t table) memoryBytes() (int64, bool) { return t.store.Metrics().TableBytes, true }

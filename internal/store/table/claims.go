@@ -25,7 +25,7 @@ type Claims struct {
 
 	mu     sync.Mutex  // before lines.mu
 	held   []claimKey  // a prefix of wanted
-	expiry *time.Timer // calls release
+	expiry *time.Timer // calls Suspend
 }
 
 // claimKey is a key in a table.
@@ -66,7 +66,7 @@ func pause(n int) time.Duration { return rand.N(min(pauseMin<<min(n, 16), pauseM
 // Acquire follows the abort after a conflict. It gives up the claims, waits for the transaction that was in the way, and
 // claims the keys of all failed attempts. It returns only the error of ctx, because the next attempt finds any other.
 func (c *Claims) Acquire(ctx context.Context, lost *Conflict) error {
-	c.release()
+	c.Suspend()
 	c.wanted = append(c.wanted, lost.keys...)
 	slices.SortFunc(c.wanted, claimKey.compare)
 	c.wanted = slices.Compact(c.wanted)
@@ -84,7 +84,7 @@ func (c *Claims) Acquire(ctx context.Context, lost *Conflict) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.held = c.wanted[:n]
-	c.expiry = time.AfterFunc(claimTime, c.release)
+	c.expiry = time.AfterFunc(claimTime, c.Suspend)
 	return ctx.Err()
 }
 
@@ -94,13 +94,14 @@ func (c *Claims) AreHeld() bool { return c != nil && c.failures > 0 }
 // Release ends the claims for good. The marker of a commit need only be in the log, and not flushed.
 func (c *Claims) Release() {
 	if c.AreHeld() {
-		c.release()
+		c.Suspend()
 		c.wanted = nil
 		c.failures = 0
 	}
 }
 
-func (c *Claims) release() {
+// Suspend gives up the claims until the next Acquire.
+func (c *Claims) Suspend() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.expiry != nil {

@@ -276,3 +276,33 @@ func TestTransact_OverridesAsynchronousCommit(t *testing.T) {
 		})
 	}
 }
+
+// A conflict in a table rolls the database back too, and takes the place of an error that comes from outdated values.
+func TestTransact_ConflictInTable(t *testing.T) {
+	onBoth(t, func(t *testing.T, b *bed) {
+		ctx, key, refused := t.Context(), []byte("apples"), errors.New("refused")
+		check(t, b.store.CreateTopic(ctx, "stock", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
+		stock, err := b.store.OpenTable(ctx, "stock")
+		check(t, err)
+		defer stock.Close()
+		p := b.open(one)
+		sell := func(isOvertaken bool, result error) error {
+			return p.Transact(ctx, orderThen("apples", func(ctx context.Context, _ *sql.Tx, events *oncelog.Txn) error {
+				left, err := events.Get(ctx, stock, key)
+				check(t, errors.Join(err, events.Put(ctx, stock, key, append(left, '-'))))
+				if isOvertaken {
+					check(t, b.store.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error { return tx.Put(ctx, stock, key, []byte("+")) }))
+				}
+				return result
+			}))
+		}
+		wantError(t, sell(true, nil), oncelog.ErrConflict)
+		wantError(t, sell(true, refused), oncelog.ErrConflict)
+		wantError(t, sell(false, refused), refused)
+		check(t, sell(false, nil))
+		if value, err := stock.Get(ctx, key); string(value) != "+-" || err != nil {
+			t.Errorf("the table has %q and the error %v", value, err)
+		}
+		b.want(p, "apples")
+	})
+}

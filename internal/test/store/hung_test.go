@@ -88,7 +88,7 @@ func newHungBed(t *testing.T) *hungBed {
 	b.transactor = must(b.store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "id"}))
 	b.transaction = must(b.transactor.Begin(ctx))
 	must(must(b.transaction.SendTo(ctx, b.at, oncelog.Message{Value: []byte("3")})).Wait(ctx))
-	if strings.Contains(t.Name(), "Table") || strings.Contains(t.Name(), "Timers") {
+	if strings.Contains(t.Name(), "Table") || strings.Contains(t.Name(), "Txn.Get") || strings.Contains(t.Name(), "Txn.Put") || strings.Contains(t.Name(), "Timers") {
 		check(b.store.CreateTopic(ctx, "state", stateConfig))
 		b.table = must(b.store.OpenTable(ctx, "state"))
 		must(must(b.transaction.Send(ctx, "state", entry("k", "1"))).Wait(ctx))
@@ -196,7 +196,12 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 	},
 	"Store.OpenTable": func(ctx context.Context, b *hungBed) { _, _ = b.store.OpenTable(ctx, "state") },
 	"Table.Get":       func(ctx context.Context, b *hungBed) { _, _ = b.table.Get(ctx, []byte("k")) },
-	"Table.Sync":      func(ctx context.Context, b *hungBed) { _ = b.table.Sync(ctx) },
+	"Table.Each": func(ctx context.Context, b *hungBed) {
+		_ = b.table.Each(ctx, nil, func(_, _ []byte) error { return nil })
+	},
+	"Txn.Get":    func(ctx context.Context, b *hungBed) { _, _ = b.transaction.Get(ctx, b.table, []byte("k")) },
+	"Txn.Put":    func(ctx context.Context, b *hungBed) { _ = b.transaction.Put(ctx, b.table, []byte("k"), nil) },
+	"Table.Sync": func(ctx context.Context, b *hungBed) { _ = b.table.Sync(ctx) },
 	"Store.Transact": func(ctx context.Context, b *hungBed) {
 		_ = b.store.Transact(ctx, func(ctx context.Context, t *oncelog.Txn) error {
 			_, err := t.SendTo(ctx, b.at, oncelog.Message{})
