@@ -204,6 +204,9 @@ func (storeInside) UnlessOutdated(ctx context.Context, t *Txn, failure error) er
 	return t.unlessOutdated(ctx, failure)
 }
 
+// UsesTables reports whether a transaction has called Get or Put, for package sqltx.
+func (storeInside) UsesTables(t *Txn) bool { return t.usesTables.Load() }
+
 // keepForNextRun reports whether a delivery stays locked after the abort, so that a conflict costs it no attempt.
 func (t *Txn) keepForNextRun(d *Delivery) bool {
 	if t.parent == nil || t.conflict.Load() == nil {
