@@ -240,11 +240,16 @@ func (in inside) AbortAll(ctx context.Context, ids *regexp.Regexp) (aborted int,
 	return len(decisions), errors.Join(failures, c.wait(ctx, decisions, log.DurabilityDefault))
 }
 
-// IsCommitting reports whether the commit of an id is decided and not yet complete.
-func (in inside) IsCommitting(id string) bool {
+// IsCommitting reports whether the commit of an id is decided and not yet complete. If so, it also returns the error with
+// which the id's partition of the transaction log has failed, or nil.
+func (in inside) IsCommitting(id string) (bool, error) {
 	s := in.c.shard(id)
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	e := s.entries[id]
-	return e != nil && e.t.State == PrepareCommit
+	isCommitting := e != nil && e.t.State == PrepareCommit
+	s.mu.Unlock()
+	if !isCommitting {
+		return false, nil
+	}
+	return true, in.c.states[in.c.statePartitionOf(id)].log.Load().Failed()
 }

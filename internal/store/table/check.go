@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/basics/invariant"
@@ -35,6 +36,9 @@ func (c *Conflict) Error() string { return c.Final().Error() }
 
 // Final returns the error for a caller that has given up. It has the same text, and is no Conflict.
 func (c *Conflict) Final() error {
+	if c.blocker != nil {
+		return fmt.Errorf("%w: %q in table %q, in a transaction that is still ongoing", ErrConflict, c.key, c.at.table.name)
+	}
 	return fmt.Errorf("%w: %q in table %q", ErrConflict, c.key, c.at.table.name)
 }
 
@@ -196,14 +200,26 @@ func (v *View) check(by Attempt, at stage) (lost *row, blocker *writer, err erro
 	for i := 0; i < len(v.rows) && v.isRead; i++ { // The cache misses then overlap.
 		t.touched += t.index.touch(v.rows[i].digest)
 	}
+	var all history
+	var isReplayed, isWhole bool
 	for i := range v.rows {
 		r := &v.rows[i]
-		if !r.isRead && (!r.isPut || at == afterFailure) {
+		if !r.isChecked(at) {
 			continue
 		}
 		isValid, blocker := v.checkRow(r, by.Producer, at)
-		if isValid && r.isRead && v.gaps != t.gaps {
-			isValid, err = v.isStillThere(r)
+		switch {
+		case !isValid || r.seen.values == 0:
+		case v.hasExpired(r): // That alone is no conflict, or a pipeline could lose without any other writer.
+			if !isReplayed {
+				all, isWhole = v.replay(math.MaxInt64)
+				isReplayed = true
+			}
+			isValid = isWhole && !slices.ContainsFunc(all.of(r.digest), func(e replayed) bool { return e.outcome.isCommitted })
+		case v.gaps != t.gaps: // The cleaner may have removed a tombstone that the table has never seen.
+			var value []byte
+			value, err = t.read(r.seen.located, &query{digest: r.digest, key: r.key(), isKeyKnown: true})
+			isValid = value != nil || r.seen.isExpired()
 		}
 		if !isValid || err != nil {
 			return r, blocker, err
@@ -212,7 +228,9 @@ func (v *View) check(by Attempt, at stage) (lost *row, blocker *writer, err erro
 	if at != beforeAppend {
 		return nil, nil, nil
 	}
-	v.checkedAt = changes
+	if !v.hasSent {
+		v.checkedAt = changes
+	}
 	if by.IsRepeated {
 		lost = t.claims.firstClaimed(v.rows, by.Claims)
 	}
@@ -250,8 +268,8 @@ func (v *View) checkRow(r *row, producer int64, at stage) (isValid bool, blocker
 		return true, nil
 	}
 	var fewValues [2]located
-	values := t.values(fewValues[:0], r.digest, records, nil)
-	if r.isRead && (r.isTorn || r.seen != versionOf(values)) && !v.hasOnlyExpired(r, values, records) {
+	values := t.values(fewValues[:0], r.digest, records, &v.flushes)
+	if r.isRead && (r.isTorn || (r.seen != versionOf(values) && !v.hasExpired(r))) {
 		return false, nil
 	}
 	if isAppended { // Its records must replace all values, or the key would have two.
@@ -268,22 +286,9 @@ func (v *View) checkRow(r *row, producer int64, at stage) (isValid bool, blocker
 	return true, nil
 }
 
-// hasOnlyExpired reports whether retention has deleted the record that a transaction has read, and no tombstone can have
-// done so. That is no conflict, or a pipeline could lose without any other writer.
-func (v *View) hasOnlyExpired(r *row, values []located, records []recent) bool {
-	isCommitted := func(e recent) bool { return e.run.end > 0 }
-	hasTombstone := r.deletions != v.table.deletions[r.digest.shard()] || slices.ContainsFunc(records, isCommitted)
-	return !r.isTorn && len(values) == 0 && !hasTombstone && r.seen.isExpired()
-}
-
-// isStillThere reports whether the cleaner has left the record that a transaction has read. It may have removed a
-// tombstone that the table has never seen.
-func (v *View) isStillThere(r *row) (bool, error) {
-	if r.seen.values == 0 {
-		return true, nil
-	}
-	value, err := v.table.read(r.seen.located, &query{digest: r.digest, key: r.key(), isKeyKnown: true})
-	return value != nil || r.seen.isExpired(), err
+// hasExpired reports whether the table has seen the start of a log pass the record that a transaction has read.
+func (v *View) hasExpired(r *row) bool {
+	return r.seen.values > 0 && r.seen.offset < v.table.partitions[r.seen.partition].start
 }
 
 func newConflict(by Attempt, checked []*View, in *View, lost *row, blocker *writer) *Conflict {

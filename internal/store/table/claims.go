@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
-	"github.com/oncelog/oncelog/log"
 )
 
 // Claims are the keys of a caller whose transaction has lost. The losers of a key stand in line, and a transaction that can
@@ -56,8 +55,6 @@ const (
 	pauseMax             = 20 * time.Millisecond
 	// claimTime is how long claims last at most, so that a function that hangs does not keep its keys.
 	claimTime = 10 * time.Second
-	// blockerWarnTime is how long a transaction may hold a key that others wait for, before that is logged.
-	blockerWarnTime = 3 * time.Second
 )
 
 // pause returns a random time that grows with n.
@@ -72,7 +69,7 @@ func (c *Claims) Acquire(ctx context.Context, lost *Conflict) error {
 	c.wanted = slices.Compact(c.wanted)
 	c.failures++
 	if lost.blocker != nil {
-		lost.at.table.awaitBlocker(ctx, *lost.blocker, lost.at.digest)
+		_ = lost.at.table.awaitRun(ctx, *lost.blocker, lost.at.digest, func(int64) (bool, error) { return true, nil })
 	}
 	if c.failures > failuresWithoutPause {
 		_ = wait.Sleep(ctx, pause(c.failures))
@@ -87,6 +84,9 @@ func (c *Claims) Acquire(ctx context.Context, lost *Conflict) error {
 	c.expiry = time.AfterFunc(claimTime, c.Suspend)
 	return ctx.Err()
 }
+
+// Failures returns how many attempts have failed in a row.
+func (c *Claims) Failures() int { return c.failures }
 
 // AreHeld reports whether others may be waiting for Release.
 func (c *Claims) AreHeld() bool { return c != nil && c.failures > 0 }
@@ -177,29 +177,4 @@ func (x *lines) firstClaimed(rows []row, own *Claims) *row {
 		}
 	}
 	return nil
-}
-
-// awaitBlocker waits until a run no longer holds a key, or until anything fails. Most runs end with one of the next
-// appends. For a longer one it pauses, so that the other appends do not wake all who wait.
-func (t *Table) awaitBlocker(ctx context.Context, w writer, d Digest) {
-	warning := time.AfterFunc(blockerWarnTime, func() { t.warnOfBlocker(w) })
-	defer warning.Stop()
-	for appends := 0; ; appends++ {
-		read, isHolding, _ := t.isHolding(ctx, w, d)
-		if !isHolding || read.Log.Wait(ctx, log.FrontierLogEnd, read.Offset+1) != nil {
-			return
-		}
-		if appends > failuresWithoutPause && wait.Sleep(ctx, pause(appends-failuresWithoutPause)) != nil {
-			return
-		}
-	}
-}
-
-// warnOfBlocker logs a run that others have to wait for, unless it was the last one to be logged.
-func (t *Table) warnOfBlocker(w writer) {
-	if last := t.lastBlocker.Swap(&w); last == nil || *last != w {
-		t.registry.o.Logger().Warn("transactions wait for a key that an ongoing transaction has written; "+
-			"if its program has crashed, a new producer with its id aborts it",
-			"topic", t.name, "transactional_id", t.registry.o.Producers.TransactionalID(w.producer))
-	}
 }

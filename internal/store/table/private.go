@@ -35,8 +35,8 @@ func (p *Private) Load(ctx context.Context, await func(context.Context, []End) e
 	if err != nil {
 		return err
 	}
-	p.table.observer = observer{each, afterRead}
-	defer func() { p.table.observer = observer{} }()
+	p.table.each, p.table.afterRead = each, afterRead
+	defer func() { p.table.each, p.table.afterRead = nil, nil }()
 	return p.table.Follow(ctx)
 }
 
