@@ -2,9 +2,10 @@ package oncelog
 
 import (
 	"cmp"
-	"errors"
+	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/oncelog/oncelog/internal/store/table"
 )
@@ -120,7 +121,7 @@ func (o *outlet) refuseFor(name string, err error) error {
 
 // refuseUnlessOfKey is refuseFor, except that the handler may go on after an error that concerns one key.
 func (o *outlet) refuseUnlessOfKey(name string, err error) error {
-	if _, isOfKey := errors.AsType[*table.KeyError](err); isOfKey {
+	if isOfOneKey(err) {
 		return table.Explain(name, err)
 	}
 	return o.refuseFor(name, err)
@@ -180,17 +181,26 @@ type replays struct {
 	txn    *Txn      // the last one, also during its commit
 	starts []loopEnd // where its records begin
 	claims table.Claims
+	// These are set from a conflict until the next commit.
+	losingSince time.Time
+	ctx         context.Context // for the handler
+	unmark      context.CancelFunc
 
 	kept, wasted int // records that were handled since the last look at their ratio
+	losses       int // since then
 	turnsLeft    int // transactions for which the worker still takes the pipeline's turn
 	hasTurn      bool
 }
 
 const (
-	// replaySample is the number of committed records from which a worker judges its conflicts.
+	// replaySample is the number of handled records from which a worker judges its conflicts.
 	replaySample = 1000
 	// turnsMax is for how many transactions a worker that keeps losing takes turns with the others that do.
 	turnsMax = 128
+	// A worker gives up if it has committed nothing for so long.
+	losingTimeMax = time.Minute
+	// lossesMin is how many conflicts it takes before a worker gives up or takes turns.
+	lossesMin = 10
 )
 
 // prepareTables prepares a new transaction for its tables.
@@ -231,6 +241,10 @@ func (w *pipelineWorker) endTurn() {
 func (w *pipelineWorker) noteMarked() {
 	r := &w.replays
 	w.endTurn()
+	if r.ctx != nil {
+		r.unmark()
+		r.ctx = nil
+	}
 	r.claims.Release()
 	r.starts = r.starts[:0]
 	r.kept += w.count
@@ -255,7 +269,7 @@ func (w *pipelineWorker) runWithReplays() error {
 		lost := w.replays.txn.conflict.Load()
 		if !w.mayReplay() {
 			return fmt.Errorf("%w; a pipeline with Load, Flush or Tick handles no record twice, so call RunPipeline again, "+
-				"or let each key have one writer", lost)
+				"or let each key have one writer; Output.Each uses the rows of all workers", lost)
 		}
 		if err := w.replay(lost); err != nil {
 			return cmp.Or(w.stopped(), err)
@@ -263,9 +277,22 @@ func (w *pipelineWorker) runWithReplays() error {
 	}
 }
 
-// replay aborts the transaction after a conflict, and moves back to its first records. The next one is half as large.
+// replay aborts the transaction after a conflict, and moves back to its first records. Its claims let it win with
+// the same records. If it loses in spite of them, the next transaction is half as large.
 func (w *pipelineWorker) replay(lost *table.Conflict) error {
 	r := &w.replays
+	switch losses := r.claims.Failures(); {
+	case losses == 0:
+		var claiming context.Context
+		claiming, r.unmark = context.WithCancel(w.working)
+		r.ctx = markAsRerun(w.working, claiming)
+		r.losingSince = time.Now()
+		w.countMax = max(w.count, 1)
+	case losses >= lossesMin && time.Since(r.losingSince) > losingTimeMax:
+		return fmt.Errorf("%w; the worker has kept losing for over %v, so check that its handler writes that key only with its Output", lost, losingTimeMax)
+	default:
+		w.countMax = max(w.count/2, 1)
+	}
 	w.txn = nil
 	w.timer.Stop()
 	if err := w.out.endTransaction(); err != nil {
@@ -285,7 +312,7 @@ func (w *pipelineWorker) replay(lost *table.Conflict) error {
 	r.txn = nil
 	r.starts = r.starts[:0]
 	r.wasted += w.count
-	w.countMax = max(w.count/2, 1)
+	r.losses++
 	w.judgeReplays(lost)
 	r.claims.Suspend() // Its claims would make the worker lose that has the turn.
 	if err := w.takeTurn(); err != nil {
@@ -297,16 +324,17 @@ func (w *pipelineWorker) replay(lost *table.Conflict) error {
 // judgeReplays makes a worker take turns if it handles most records twice, and logs that once for each pipeline.
 func (w *pipelineWorker) judgeReplays(lost *table.Conflict) {
 	r := &w.replays
-	if r.kept < replaySample {
+	if r.kept+r.wasted < replaySample || r.losses < lossesMin {
 		return
 	}
 	if 2*r.wasted > r.kept {
 		r.turnsLeft = turnsMax
 		w.replayWarning.Do(func() {
-			w.store.warnings().Warn("a pipeline handles most records twice, because others change the same keys; the result is right, "+
-				"but one worker, or an input that is partitioned by the keys that it changes, would be faster", "group", w.o.Group, "error", lost)
+			w.store.warnings().Warn("a pipeline handles most records twice, or makes its workers take turns, because others change the same keys; "+
+				"the result is right, but it is faster if each key has one writer, as in an input that is partitioned by those keys", "group", w.o.Group, "error", lost)
 		})
 	}
 	r.kept = 0
 	r.wasted = 0
+	r.losses = 0
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/basics/invariant"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/store/table"
 	"github.com/oncelog/oncelog/txn"
@@ -29,15 +28,26 @@ var ErrConflict = table.ErrConflict
 // commit.
 //
 // It returns the errors of Table.Get, ErrInvalidOptions for a table of another store, ErrTxnEnded and ErrPrepared. The keys
-// that it has read count towards the limit of Put, beyond which it returns batch.ErrTooLarge.
+// that it has read count towards the limit of Put, beyond which it returns batch.ErrTooLarge. After an error, an ongoing
+// transaction can only be aborted, unless the key is nil or has values in two partitions.
 func (t *Txn) Get(ctx context.Context, table *Table, key []byte) ([]byte, error) {
+	var value []byte
 	v, err := t.enterView(ctx, table)
-	if err != nil {
-		return nil, err
+	if err == nil {
+		value, err = v.Get(ctx, key, nil)
+		err = t.explainTimeout(v.Explain(err))
+		t.leaveView()
 	}
-	defer t.leaveView()
-	value, err := v.Get(ctx, key, nil)
-	return value, t.explainTimeout(v.Explain(err))
+	if !isOfOneKey(err) && !errors.Is(err, ErrPrepared) {
+		t.lose(err)
+	}
+	return value, err
+}
+
+// isOfOneKey reports whether a lookup has failed because of its key, so that the program may go on.
+func isOfOneKey(err error) bool {
+	_, found := errors.AsType[*table.KeyError](err)
+	return found
 }
 
 // Put sets the value of a key in a table if the transaction commits. A nil value deletes the key. Put copies the key and the
@@ -94,25 +104,6 @@ func (t *Txn) leaveView() {
 // attempt describes the transaction to its tables. The caller holds the gate.
 func (t *Txn) attempt() table.Attempt {
 	return table.Attempt{Producer: t.producer.identity.ID, IsRepeated: t.isRepeated, Claims: t.claims}
-}
-
-// sendRows adds the keys that were put to the transaction, unless that has lost already. Like the other steps of a commit,
-// it records a loss, and returns only errors after which it can be called again. The caller holds the gate.
-func (t *Txn) sendRows(ctx context.Context) error {
-	invariant.HeldForWriting(&t.producer.gate)
-	if t.loss() != nil {
-		return nil
-	}
-	return t.unlessLost(t.producer.tables.Send(ctx, t.attempt(), t.sendRow))
-}
-
-// checkRows follows the last append of a transaction, and fails as sendRows does.
-func (t *Txn) checkRows(ctx context.Context) error {
-	invariant.HeldForWriting(&t.producer.gate)
-	if t.loss() != nil {
-		return nil
-	}
-	return t.unlessLost(t.producer.tables.Check(ctx, t.attempt()))
 }
 
 // unlessLost records an error of the tables as a loss and returns nil, unless the commit may be tried again.
@@ -231,12 +222,12 @@ const nestedPatience = time.Second
 
 var errNested = errors.New("this call of Transact is inside another transaction, which may use the same keys; use that transaction instead")
 
-// rerunsKey is the key of the reruns in the context of their function.
+// rerunsKey is the key of a context that is cancelled once the caller of a function no longer has claims.
 type rerunsKey struct{}
 
 func newReruns(ctx context.Context, limit time.Duration) *reruns {
 	cause := fmt.Errorf("the transaction has tried for %v", limit)
-	if outer, isNested := ctx.Value(rerunsKey{}).(*reruns); isNested && outer.limited.Err() != context.Canceled {
+	if outer, isNested := ctx.Value(rerunsKey{}).(context.Context); isNested && outer.Err() != context.Canceled {
 		limit, cause = nestedPatience, errNested
 	}
 	r := &reruns{caller: ctx}
@@ -244,9 +235,9 @@ func newReruns(ctx context.Context, limit time.Duration) *reruns {
 	return r
 }
 
-// mark returns a context in which a nested call finds the reruns.
-func (r *reruns) mark(ctx context.Context) context.Context {
-	return context.WithValue(ctx, rerunsKey{}, r)
+// markAsRerun returns the context for a function whose caller has claims until claiming is cancelled.
+func markAsRerun(ctx, claiming context.Context) context.Context {
+	return context.WithValue(ctx, rerunsKey{}, claiming)
 }
 
 // await returns nil when the function may run again.
