@@ -11,7 +11,7 @@ import (
 )
 
 // TestAPI_PublicSignatures fails if the documentation of a public package shows a name from an internal one, which
-// a program can neither look up nor write. Deprecated declarations are left as they are.
+// a program can neither look up nor write.
 func TestAPI_PublicSignatures(t *testing.T) {
 	for _, s := range load(t) {
 		if !s.isTest() && slices.Contains(public, s.pkg()) {
@@ -26,9 +26,7 @@ import "`+module+`/internal/vfs"
 type Options struct { FS vfs.FS; file vfs.File }
 func (l *Log) Open() (vfs.File, error) { return vfs.Machine().Open("") }
 func (l *readSide) Read() vfs.File
-func (h held) Open() vfs.File
-// Deprecated: use Options.
-func Old(vfs.FS)
+func (in inside) Open() vfs.File
 `))
 	if err != nil {
 		t.Fatal(err)
@@ -50,9 +48,9 @@ func internalNames(s *source) (found []string) {
 		}
 		internal[name] = strings.Contains(imported, "/internal/")
 	}
-	check := func(declared string, typ ast.Expr, comments ...*ast.CommentGroup) {
+	check := func(declared string, typ ast.Expr) {
 		isHidden := func(part string) bool { return !token.IsExported(part) }
-		if typ == nil || slices.ContainsFunc(strings.Split(declared, "."), isHidden) || isDeprecated(comments...) {
+		if typ == nil || slices.ContainsFunc(strings.Split(declared, "."), isHidden) {
 			return
 		}
 		hidden := hiddenFields(typ)
@@ -68,17 +66,17 @@ func internalNames(s *source) (found []string) {
 	for _, d := range s.file.Decls {
 		switch d := d.(type) {
 		case *ast.FuncDecl:
-			check(documentedName(s, d), d.Type, d.Doc)
+			check(documentedName(s, d), d.Type)
 		case *ast.GenDecl:
 			for _, spec := range d.Specs {
 				switch spec := spec.(type) {
 				case *ast.TypeSpec:
 					_, isNamed := spec.Type.(*ast.SelectorExpr) // A type that is defined from another one has its own name.
 					if !isNamed || spec.Assign.IsValid() {
-						check(spec.Name.Name, spec.Type, d.Doc, spec.Doc)
+						check(spec.Name.Name, spec.Type)
 					}
 				case *ast.ValueSpec:
-					check(spec.Names[0].Name, spec.Type, d.Doc, spec.Doc)
+					check(spec.Names[0].Name, spec.Type)
 				}
 			}
 		}
@@ -95,20 +93,23 @@ func documentedName(s *source, d *ast.FuncDecl) string {
 	return funcName(d)
 }
 
-// hiddenFields returns the fields of the structs in a type that are unexported or deprecated.
+// hiddenFields returns the fields of the structs in a type that are unexported.
 func hiddenFields(typ ast.Expr) map[ast.Node]bool {
 	hidden := map[ast.Node]bool{}
 	for n := range ast.Preorder(typ) {
 		if s, ok := n.(*ast.StructType); ok {
 			for _, f := range s.Fields.List {
-				isUnexported := len(f.Names) > 0 && !slices.ContainsFunc(f.Names, (*ast.Ident).IsExported)
-				hidden[f] = isUnexported || isDeprecated(f.Doc, f.Comment)
+				hidden[f] = len(f.Names) > 0 && !slices.ContainsFunc(f.Names, (*ast.Ident).IsExported)
 			}
 		}
 	}
 	return hidden
 }
 
-func isDeprecated(comments ...*ast.CommentGroup) bool {
-	return slices.ContainsFunc(comments, func(c *ast.CommentGroup) bool { return strings.Contains("\n"+c.Text(), "\nDeprecated: ") })
+// funcName returns "Name" or "Type.Method".
+func funcName(f *ast.FuncDecl) string {
+	if f.Recv == nil {
+		return f.Name.Name
+	}
+	return strings.TrimPrefix(types.ExprString(f.Recv.List[0].Type), "*") + "." + f.Name.Name
 }
