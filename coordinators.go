@@ -17,7 +17,6 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/share"
 	"github.com/oncelog/oncelog/internal/store/catalog"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/store/offsets"
 	"github.com/oncelog/oncelog/internal/tier/fetcher"
 	"github.com/oncelog/oncelog/log"
@@ -459,7 +458,7 @@ func (p *participants) OrderLogs(ctx context.Context, set []*log.Log, state *log
 		// A partition that is not available, or whose level is being changed, may be at
 		// DurabilityOS at the next append. Frozen is called first: if a change begins later,
 		// everything published until now is in the journal.
-		ordered = ordered && l != nil && !hook.Frozen(l) && journaled(l)
+		ordered = ordered && l != nil && !owner.Inside(l).Frozen() && journaled(l)
 	}
 	var unordered []*log.Log
 	needsSync := func(l *log.Log) bool { return l != nil && !(ordered && journaled(l)) }
@@ -487,7 +486,9 @@ func (p *participants) SyncLogs(ctx context.Context, logs []*log.Log) error {
 func journaled(l *log.Log) bool { return isFlushed(l) && l.Ordered() }
 
 // isFlushed reports whether a log is at DurabilityFsync. l may be nil.
-func isFlushed(l *log.Log) bool { return l != nil && hook.LiveConfig(l).Durability == DurabilityFsync }
+func isFlushed(l *log.Log) bool {
+	return l != nil && owner.Inside(l).LiveConfig().Durability == DurabilityFsync
+}
 
 // ReserveIDs implements txn.Participants.
 func (p *participants) ReserveIDs(ctx context.Context, n int) (int64, error) {

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -110,7 +110,7 @@ func (s *Store) stallTime() time.Duration {
 func (s *Store) longestWait(now time.Duration) (longest time.Duration) {
 	s.catalog.Each(func(_ TopicPartition, l *log.Log, _ error) {
 		if l != nil {
-			_, since := hook.Log(l).Stalled(now)
+			_, since := owner.Inside(l).Stalled(now)
 			longest = max(longest, now-since)
 		}
 	})
@@ -131,7 +131,7 @@ func (s *Store) reportStalls(now time.Duration, reported map[WaitsFor]bool) {
 		if l == nil {
 			return
 		}
-		if on, since := hook.Log(l).Stalled(now); now-since > stallAfter {
+		if on, since := owner.Inside(l).Stalled(now); now-since > stallAfter {
 			add(on, 1, now-since, tp)
 		}
 	})

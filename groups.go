@@ -11,7 +11,6 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/topic"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/store/offsets"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
 	"github.com/oncelog/oncelog/log"
@@ -89,7 +88,7 @@ type CommitOptions struct {
 // It returns ErrInvalidGroup, ErrUnknownPartition, ErrOffsetsDamaged, and the errors of Store.Append.
 // For an invalid offset, it returns ErrInvalidCommit or ErrMetadataTooLong, which name the partition.
 func (g *Groups) Commit(ctx context.Context, group string, commits []OffsetCommit, o CommitOptions) error {
-	if err := hook.CheckDurability(o.Durability); err != nil {
+	if err := anyLog.CheckDurability(o.Durability); err != nil {
 		return err
 	}
 	if err := g.prepare(ctx, group, commits); err != nil {

@@ -17,56 +17,56 @@ import (
 )
 
 // storeInside has the operations of a store that only this module may call. owner.Inside returns it.
-type storeInside struct{ s *Store }
+type storeInside struct{ Of *Store }
 
 type storeAccess = owner.Access[storeInside]
 
-func (in storeInside) Catalog() *catalog.Catalog  { return in.s.catalog }
-func (in storeInside) Clock() *clock.Clock        { return in.s.clock }
-func (in storeInside) Offsets() *offsets.Store    { return in.s.groups.offsets }
-func (in storeInside) Shares() *share.Coordinator { return in.s.shares }
+func (in storeInside) Catalog() *catalog.Catalog  { return in.Of.catalog }
+func (in storeInside) Clock() *clock.Clock        { return in.Of.clock }
+func (in storeInside) Offsets() *offsets.Store    { return in.Of.groups.offsets }
+func (in storeInside) Shares() *share.Coordinator { return in.Of.shares }
 
 // Log returns the log of a partition. If a damaged partition can be read in part, it returns the log together with
 // the error.
-func (in storeInside) Log(tp TopicPartition) (*log.Log, error) { return in.s.catalog.Partition(tp) }
+func (in storeInside) Log(tp TopicPartition) (*log.Log, error) { return in.Of.catalog.Partition(tp) }
 
 // FS returns the file system of the store, or nil if the store is read-only.
 func (in storeInside) FS() FS {
-	if in.s.options.ReadOnly {
+	if in.Of.options.ReadOnly {
 		return nil
 	}
-	return in.s.catalog.FS()
+	return in.Of.catalog.FS()
 }
 
 // InMemory reports whether the options have a MemFS, which the result of FS hides.
 func (in storeInside) InMemory() bool {
-	_, inMemory := in.s.options.FS.(*MemFS)
+	_, inMemory := in.Of.options.FS.(*MemFS)
 	return inMemory
 }
 
 // CheckTopic returns the error for giving a configuration to an existing or new topic. It changes nothing.
 func (in storeInside) CheckTopic(name string, config TopicConfig) error {
 	c := catalog.TopicConfig(config)
-	return cmp.Or(in.s.checkSupported(name, &c), in.s.catalog.CheckConfig(name, c))
+	return cmp.Or(in.Of.checkSupported(name, &c), in.Of.catalog.CheckConfig(name, c))
 }
 
 // TopicDefaults returns the defaults without a copy, or nil until Configure. They must not be modified.
-func (in storeInside) TopicDefaults() *topicconfig.Defaults { return in.s.defaults.Load() }
+func (in storeInside) TopicDefaults() *topicconfig.Defaults { return in.Of.defaults.Load() }
 
 // CountWait counts the wait of a caller of Store.Fetch that watches the logs itself.
-func (in storeInside) CountWait() { in.s.waits.Add(1) }
+func (in storeInside) CountWait() { in.Of.waits.Add(1) }
 
 // Download returns the download for which an empty result of Store.Fetch waits, or nil. The channel is closed no later
 // than those of the following results.
 func (storeInside) Download(r *FetchResult) <-chan struct{} { return r.pending }
 
 // AllowLate lets a fetch with InPlace leave the batches after its first bytes unverified. The caller must pass each
-// result to hook.VerifyTo before it uses the bytes that Fetched.View shows.
+// result to VerifyTo of its inside before it uses the bytes that Fetched.View shows.
 func (storeInside) AllowLate(o *FetchOptions, firstBytes int) { o.lateFrom = firstBytes }
 
 // RunJob makes one attempt of a worker pool on the caller's goroutine, for simulators. The lock is not renewed.
 func (in storeInside) RunJob(ctx context.Context, o PoolOptions, producer *Producer, d *Delivery, handle func(*Txn) error) error {
-	p := &pool{store: in.s, queue: d.queue, o: o.withDefaults(),
+	p := &pool{store: in.Of, queue: d.queue, o: o.withDefaults(),
 		logger: slog.New(slog.DiscardHandler), caller: ctx, working: ctx, finishing: ctx, interrupt: func() {}}
 	p.receiving, p.stop = context.WithCancel(ctx)
 	defer p.stop()
@@ -78,23 +78,18 @@ func (in storeInside) RunJob(ctx context.Context, o PoolOptions, producer *Produ
 	return p.err
 }
 
-// HeldLog returns the log of a partition. Without a valid key, it returns ErrOwned.
-//
-// Deprecated: programs cannot get a key. Use Find.
-func (s *Store) HeldLog(k owner.Key, tp TopicPartition) (*log.Log, error) {
-	if !k.Fits() {
-		return nil, ErrOwned
-	}
-	return s.catalog.Partition(tp)
-}
+// anyLog has the operations of package log that concern no single log.
+var anyLog = owner.Inside((*log.Log)(nil))
 
 // queueInside has the operations of a queue that only simulators call.
-type queueInside struct{ q *Queue }
+type queueInside struct{ Of *Queue }
 
 type queueAccess = owner.Access[queueInside]
 
 // TryReceive is Queue.Receive for simulators. It returns nil instead of waiting for a record.
-func (in queueInside) TryReceive(ctx context.Context) (*Delivery, error) { return in.q.tryReceive(ctx) }
+func (in queueInside) TryReceive(ctx context.Context) (*Delivery, error) {
+	return in.Of.tryReceive(ctx)
+}
 
 // nodeStores has the stores of one cluster node. The first one follows, and Promote puts a
 // second one on the same catalog.
@@ -104,22 +99,8 @@ type nodeStores struct {
 	defaults string // the property that first is configured with
 }
 
-var (
-	// ErrOwned means that the store owns a log, or a node its store, so that it cannot be closed or frozen separately.
-	ErrOwned = log.ErrOwned
-
-	// OpenHeld opens the directory of a cluster node. Without a valid key, it returns ErrOwned.
-	//
-	// Deprecated: programs cannot get a key, and use package cluster.
-	OpenHeld = openHeld
-)
-
-func openHeld(k owner.Key, dir string, o Options, n catalog.Node) (*nodeStores, error) {
-	if !k.Fits() {
-		return nil, ErrOwned
-	}
-	return storeInside{}.OpenNode(dir, o, n)
-}
+// ErrOwned means that a node of a cluster owns the store, and must be asked instead.
+var ErrOwned = log.ErrOwned
 
 // OpenNode opens the directory of a cluster node. It needs no open store.
 func (storeInside) OpenNode(dir string, o Options, n catalog.Node) (*nodeStores, error) {
@@ -146,7 +127,6 @@ func (h *nodeStores) Promote(ctx context.Context, term int32, q quorum.Quorum) (
 	}
 	s := &Store{options: f.options, catalog: f.catalog, files: f.files, now: f.now, clock: f.clock, tier: f.tier, producers: &openProducers{}}
 	s.newestGroups = f.newestGroups
-	s.storeAccess = owner.NewAccess(storeInside{s})
 	if err := s.start(ctx); err != nil {
 		m.Depose(err)
 		return nil, err

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/tier/logreader"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
@@ -75,7 +75,7 @@ func (p *Partition) AppendDraft(ctx context.Context, d *batch.Draft, o AppendOpt
 			return a, p.store.closedCause(p.name, l, err)
 		}
 	}
-	if err = hook.AppendDraft(ctx, l, &a, d, &lo); err != nil {
+	if err = owner.Inside(l).AppendDraft(ctx, &a, d, &lo); err != nil {
 		err = p.store.appendErr(ctx, l, err, &o)
 	}
 	return a, err
@@ -293,7 +293,7 @@ func (p *Partition) Metrics() (log.Metrics, error) {
 
 // writable returns the log of the partition, and looks it up again if it was closed.
 func (p *Partition) writable() (*log.Log, error) {
-	if l := p.log.Load(); l != nil && !hook.Ended(l) {
+	if l := p.log.Load(); l != nil && !owner.Inside(l).Ended() {
 		return l, nil
 	}
 	l, err := p.store.catalog.Partition(p.name)

@@ -13,9 +13,9 @@ import (
 	"unsafe"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/poison"
 	"github.com/oncelog/oncelog/internal/store/consumerview"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -154,7 +154,7 @@ func (o *ReaderOptions) validate() error {
 	case o.Reset > ResetNone:
 		return fmt.Errorf("%w: Reset is %d, want ResetEarliest, ResetLatest or ResetNone", ErrInvalidOptions, o.Reset)
 	}
-	return hook.CheckIsolation(o.Isolation)
+	return anyLog.CheckIsolation(o.Isolation)
 }
 
 // Record is a record of a partition. Those of Reader.Poll, Store.ReadTopic and a pipeline belong to the caller, unless
@@ -616,7 +616,7 @@ func (r *Reader) scanRecords(ctx context.Context, l *readerLoop, s *source, f *F
 		if !r.resume(l) || drops != r.drops {
 			return errMoved
 		}
-		if err := hook.Intact(f); err != nil {
+		if err := owner.Inside(f).Intact(); err != nil {
 			return err
 		}
 	}

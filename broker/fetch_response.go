@@ -12,7 +12,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/fetchsession"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
-	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 )
 
 // fetchResponse is a response to Fetch whose records are in the memory of the store, or in its
@@ -271,7 +271,7 @@ func (c *conn) writeFetch(frame net.Buffers, large []largeRecords, r interface{ 
 	for i, f := range large {
 		records := 2*i + 1 // encode puts fields before each
 		fromFile := len(frame[records]) >= sendFileMin && f.CanSendFile()
-		if !fromFile && hook.Verified(f.Fetched) == f.Len() {
+		if !fromFile && owner.Inside(f.Fetched).Verified() == f.Len() {
 			continue // They leave in one write with what follows.
 		}
 		if err := c.writeRecords(frame[written:records+1], f, fromFile); err != nil {
@@ -295,12 +295,12 @@ func (c *conn) writeFetch(frame net.Buffers, large []largeRecords, r interface{ 
 // it verifies and writes them in steps. After an error the frame is incomplete, so the connection must end.
 func (c *conn) writeRecords(pieces net.Buffers, f largeRecords, fromFile bool) error {
 	for rest := pieces[len(pieces)-1]; len(rest) > 0; {
-		if hook.Verified(f.Fetched) <= f.from {
-			if err := hook.VerifyTo(f.Fetched, f.from+verifyStepBytes); err != nil {
+		if owner.Inside(f.Fetched).Verified() <= f.from {
+			if err := owner.Inside(f.Fetched).VerifyTo(f.from + verifyStepBytes); err != nil {
 				return err
 			}
 		}
-		n := min(hook.Verified(f.Fetched)-f.from, len(rest))
+		n := min(owner.Inside(f.Fetched).Verified()-f.from, len(rest))
 		last := len(pieces) - 1
 		pieces[last] = rest[:n]
 		var err error
@@ -338,7 +338,7 @@ func (c *conn) sendRecords(pieces net.Buffers, f largeRecords) error {
 // in one response costs the client only one connection.
 func findDamage(unsent []largeRecords) {
 	for _, f := range unsent {
-		_ = hook.VerifyTo(f.Fetched, f.Len()) // The store has reported the error.
+		_ = owner.Inside(f.Fetched).VerifyTo(f.Len()) // The store has reported the error.
 	}
 }
 

@@ -546,10 +546,10 @@ func (s *advanceSet) shrinkQuiet() {
 
 // GiveBack frees the space that the logs of w have allocated in advance, and that of their removed segments. It
 // reports whether there was any.
-func (held) GiveBack(w *Workers) bool { return w.advances.giveBack() }
+func (in workersInside) GiveBack() bool { return in.Of.advances.giveBack() }
 
 // Relief returns a function like GiveBack for one operation, which is repeated while the function returns true.
-func (held) Relief(w *Workers) func() bool { return w.advances.relief() }
+func (in workersInside) Relief() func() bool { return in.Of.advances.relief() }
 
 // relieve gives space back for an append that has found the disk full, and reports whether to repeat the append.
 // If ctx ends first, that continues in the background.

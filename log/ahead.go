@@ -106,8 +106,8 @@ func (a *ahead) setStored(from, to int64, isStored bool) {
 
 // PrepareStore sets the path and the function of a portion whose frames Foresee has placed into a segment. It reports
 // whether that segment may take them.
-func (h held) PrepareStore(base int64, p *quorum.Portion) bool {
-	l := h.log
+func (in inside) PrepareStore(base int64, p *quorum.Portion) bool {
+	l := in.Of
 	v := l.view.Load()
 	s := v.segments[max(v.find(base), 0)]
 	if s.Base != base || l.writable() != nil || l.shortage() != nil {
@@ -222,8 +222,8 @@ func (l *Log) writeAhead(s *segment.Segment, file vfs.File, p *quorum.Portion) e
 
 // EraseAhead erases what was written ahead if some of it is from a term before the given one. Later portions of
 // those terms are declined.
-func (h held) EraseAhead(term int32) error {
-	l := h.log
+func (in inside) EraseAhead(term int32) error {
+	l := in.Of
 	l.appendMu.Lock()
 	l.ahead.term = term
 	isDue := slices.ContainsFunc(l.ahead.frames, func(f aheadFrame) bool { return f.epoch < term })

@@ -32,15 +32,15 @@ const (
 // Submit appends batches in order, without waiting for them to be durable, and sets their results.
 // It stops after the first that fails, and returns how many results it set. o.Expect applies to the
 // first batch. Pass those without an error to Acknowledge.
-func (h held) Submit(ctx context.Context, list []Submission, o *AppendOptions) (n int) {
+func (in inside) Submit(ctx context.Context, list []Submission, o *AppendOptions) (n int) {
 	if len(list) == 1 { // spares clearing the requests of a group
 		var one [1]request
-		return h.submitGroup(ctx, list, one[:], o)
+		return in.submitGroup(ctx, list, one[:], o)
 	}
 	rest := *o
 	for n < len(list) {
 		var group [groupMax]request
-		n += h.submitGroup(ctx, list[n:], group[:], &rest)
+		n += in.submitGroup(ctx, list[n:], group[:], &rest)
 		if rest.Expect = 0; list[n-1].Err != nil {
 			break
 		}
@@ -50,8 +50,8 @@ func (h held) Submit(ctx context.Context, list []Submission, o *AppendOptions) (
 
 // submitGroup is Submit for some batches from the front of the list, at least one. The requests are
 // zero.
-func (h held) submitGroup(ctx context.Context, list []Submission, group []request, o *AppendOptions) int {
-	l := h.log
+func (in inside) submitGroup(ctx context.Context, list []Submission, group []request, o *AppendOptions) int {
+	l := in.Of
 	var refused error // of the batch after the valid ones
 	valid := 0
 	for size := 0; valid < min(len(list), len(group)) && size < groupBytes; valid++ {
@@ -119,11 +119,11 @@ func (l *Log) appendGroup(ctx context.Context, list []Submission, group []reques
 
 // Skip records that a batch was left out and will be sent again, so that a later one of a producer
 // that the log does not know yet cannot overtake it.
-func (h held) Skip(b batch.Batch) {
+func (in inside) Skip(b batch.Batch) {
 	if len(b) < batch.HeaderSize {
 		return
 	}
-	l, header := h.log, b.Header()
+	l, header := in.Of, b.Header()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	l.rememberRejectedLocked(&header)
@@ -131,7 +131,7 @@ func (h held) Skip(b batch.Batch) {
 
 // Acknowledge ends the append of a batch that Submit has published, as Append does, and sets s.Err
 // if that fails. Then it returns the log of the batch, which need not be that of h.
-func (held) Acknowledge(ctx context.Context, s *Submission, o *AppendOptions) (failed *Log) {
+func (inside) Acknowledge(ctx context.Context, s *Submission, o *AppendOptions) (failed *Log) {
 	l := s.log
 	if l == nil {
 		return nil

@@ -62,7 +62,7 @@ func TestLargeWrite_OthersCanGiveUpMeanwhile(t *testing.T) {
 
 func TestLargeWrite_IsAwaited(t *testing.T) {
 	for name, operation := range map[string]func(*Log) error{
-		"by a leader that resigns": func(l *Log) error { held{l}.AwaitAppends(); return nil },
+		"by a leader that resigns": func(l *Log) error { inside{l}.AwaitAppends(); return nil },
 		"by a new configuration":   func(l *Log) error { l.setConfig(*l.config.Load()); return nil },
 		"by a health check":        func(l *Log) error { return l.Metrics().Failed },
 		"by retention": func(l *Log) error {
@@ -89,7 +89,7 @@ func TestLargeWrite_IsAwaited(t *testing.T) {
 func TestLargeWrite_DoesNotDelayErasure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, finish := hangLargeWrite(t)
-		succeed(t, held{b.l}.ReleaseSlots())
+		succeed(t, inside{b.l}.ReleaseSlots())
 		succeed(t, finish())
 		if inUse, err := b.o.Backing.(*room).Close(); inUse || err != nil {
 			t.Errorf("closing the mapped file returned %v, and a slot was still in use: %v", err, inUse)

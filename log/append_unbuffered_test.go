@@ -30,7 +30,7 @@ func TestAppend_DoesNoIOUnderTheAppendLock(t *testing.T) {
 		"a follower": func(b *bed, size int) {
 			v := valueOf(size)
 			v.Stamp(b.l.front.LogEnd(), 0)
-			_, err := held{b.l}.Apply(t.Context(), v)
+			_, err := inside{b.l}.Apply(t.Context(), v)
 			if err != nil {
 				b.t.Fatal(err)
 			}

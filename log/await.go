@@ -166,6 +166,6 @@ func (l *Log) waitFlush(ctx context.Context, t frontier.Target) error {
 }
 
 // FlushFor reports whether Await waits for a flush at a level, and returns the journal that makes it, or nil.
-func (h held) FlushFor(level Durability) (j *wal.Journal, flushes bool) {
-	return h.log.journal(), max(level, h.log.level()) == DurabilityFsync
+func (in inside) FlushFor(level Durability) (j *wal.Journal, flushes bool) {
+	return in.Of.journal(), max(level, in.Of.level()) == DurabilityFsync
 }

@@ -51,7 +51,7 @@ func unknownValue(option string, value uint8, want string) error {
 }
 
 // CheckDurability returns an ErrInvalidOptions for an unknown mode. It needs no log.
-func (held) CheckDurability(d Durability) error { return d.check() }
+func (inside) CheckDurability(d Durability) error { return d.check() }
 
 // CheckIsolation returns an ErrInvalidOptions for an unknown level. It needs no log.
-func (held) CheckIsolation(i Isolation) error { return i.check() }
+func (inside) CheckIsolation(i Isolation) error { return i.check() }

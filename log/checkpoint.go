@@ -42,9 +42,9 @@ func (l *Log) Points() Points {
 }
 
 // Recorded is called when the points of a checkpoint are durable.
-func (h held) Recorded(p Points) {
-	h.log.recorded.Store(p.RecoveryPoint)
-	h.log.tier.listed.Store(p.Listed)
+func (in inside) Recorded(p Points) {
+	in.Of.recorded.Store(p.RecoveryPoint)
+	in.Of.tier.listed.Store(p.Listed)
 }
 
 func (l *Log) checkpointTo(ctx context.Context, enter func(Points)) error {
@@ -238,7 +238,7 @@ func (l *Log) record(ctx context.Context, p Points) error {
 	err := vfs.NoSpace(checkpoints.Record(ctx, l.o.Partition, p))
 	if err == nil {
 		l.markRecorded, l.markOffered = p.HighWatermark, p.HighWatermark
-		held{l}.Recorded(p)
+		inside{l}.Recorded(p)
 	}
 	return err
 }
@@ -291,8 +291,8 @@ func (h *heldSnapshot) isReady(synced int64) bool {
 const replayBytesMax = 1 << 20
 
 // IsCheckpointDue reports whether the log needs a checkpoint even without new appends. lived is the result of Clock.Lived.
-func (h held) IsCheckpointDue(lived int64) bool {
-	return h.log.isLagOld() || h.log.needsIdleTimes(lived)
+func (in inside) IsCheckpointDue(lived int64) bool {
+	return in.Of.isLagOld() || in.Of.needsIdleTimes(lived)
 }
 
 // isSnapshotDue reports whether the next checkpoint of l should write a snapshot. isOld is the result

@@ -27,11 +27,13 @@ import (
 type cleaning struct{ log *Log }
 
 // Cleaning returns what the cleaner needs of the log.
-func (h held) Cleaning() cleaner.Log { return cleaning(h) }
+func (in inside) Cleaning() cleaner.Log { return cleaning{in.Of} }
 
 // CompactedBeyondEnd reports whether the files say that the log was cleaned beyond the end that it
 // was loaded with.
-func (h held) CompactedBeyondEnd() bool { return h.log.gaps.source.Gaps.Rewritten > h.log.opening.end }
+func (in inside) CompactedBeyondEnd() bool {
+	return in.Of.gaps.source.Gaps.Rewritten > in.Of.opening.end
+}
 
 func (c cleaning) State() (cleaner.State, error) {
 	l := c.log

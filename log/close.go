@@ -57,8 +57,8 @@ func (l *Log) StopAppends() {
 }
 
 // Stop is Close for a store that can do without a clean stop. It reports whether derived files were left out.
-func (h held) Stop(ctx context.Context) (p Points, lacksFiles bool, err error) {
-	p, err = h.log.shut(ctx)
+func (in inside) Stop(ctx context.Context) (p Points, lacksFiles bool, err error) {
+	p, err = in.Of.shut(ctx)
 	if err == errFilesLeftOut {
 		return p, true, nil
 	}

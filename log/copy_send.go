@@ -22,7 +22,7 @@ import (
 type sender struct{ copy *Copy }
 
 // Send returns the sender of a copy of this log, after CutCopies.
-func (h held) Send(c *Copy) sender { return sender{c} }
+func (in inside) Send(c *Copy) sender { return sender{c} }
 
 // Frontiers returns what the copy has: the offsets from LogStart to HighWatermark.
 func (s sender) Frontiers() Frontiers { return s.copy.at }

@@ -56,7 +56,7 @@ func (l *Log) EpochFor(offset int64) int32 {
 }
 
 // NextEpoch returns the leader epoch that the next appended batch gets. It takes no lock.
-func (h held) NextEpoch() int32 { return h.log.epochs.Next() }
+func (in inside) NextEpoch() int32 { return in.Of.epochs.Next() }
 
 // Epochs returns the known leader epochs and their first offsets, oldest first. The slice belongs to the
 // caller.

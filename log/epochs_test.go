@@ -162,7 +162,7 @@ func TestEpochs_RefusedAppend(t *testing.T) {
 	b.o.FS = faults
 	b.reopen()
 	b.append(plain(1, "first"))
-	held{b.l}.AwaitEpoch(5)
+	inside{b.l}.AwaitEpoch(5)
 	faults.SetPlan(faultfs.FailFrom(0, syscall.ENOSPC, faultfs.Write))
 	if _, err := b.l.Append(t.Context(), plain(1, "refused"), AppendOptions{}); !errors.Is(err, ErrNoSpace) {
 		t.Fatalf("got %v, want ErrNoSpace", err)

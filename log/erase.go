@@ -11,7 +11,7 @@ import (
 
 // OnRemoval makes the logs of w call removed whenever their log start has moved or the cleaner has
 // replaced segments, except in state topics. removed must not block. Call OnRemoval before a log uses w.
-func (held) OnRemoval(w *Workers, removed func()) { w.removed = removed }
+func (in workersInside) OnRemoval(removed func()) { in.Of.removed = removed }
 
 // noteRemoval reports that records of l were removed.
 func (l *Log) noteRemoval() {
@@ -22,8 +22,8 @@ func (l *Log) noteRemoval() {
 
 // ReleaseSlots writes back what the log has in the mapped file, and releases those slots even if
 // appends continue.
-func (h held) ReleaseSlots() error {
-	l := h.log
+func (in inside) ReleaseSlots() error {
+	l := in.Of
 	l.appendMu.Lock()
 	mapped := l.buffered && l.journal() == nil && !l.life.is(stageClosed)
 	if mapped {
@@ -40,19 +40,19 @@ func (h held) ReleaseSlots() error {
 var errSegmentsKept = errors.New("segments below the log start stay while the disk is full")
 
 // TakesAppendsBelow reports whether the active segment has offsets below start.
-func (h held) TakesAppendsBelow(start int64) bool {
-	segments := h.log.view.Load().segments
+func (in inside) TakesAppendsBelow(start int64) bool {
+	segments := in.Of.view.Load().segments
 	return segments[len(segments)-1].Base < start
 }
 
 // SealDeleted ends the appends to the segments that have records below start, and makes them durable, so
 // that they can be removed or replaced.
-func (h held) SealDeleted(ctx context.Context, start int64) error {
-	l := h.log
+func (in inside) SealDeleted(ctx context.Context, start int64) error {
+	l := in.Of
 	if l.view.Load().segments[0].Base >= start {
 		return nil
 	}
-	if h.TakesAppendsBelow(start) {
+	if in.TakesAppendsBelow(start) {
 		if err := l.Roll(); err != nil {
 			return err
 		}
@@ -62,9 +62,9 @@ func (h held) SealDeleted(ctx context.Context, start int64) error {
 
 // CheckSwept returns nil if SweepAll has left no file of a segment below start, so that only the first
 // segment can have records below it. If a copy of the log may have kept some, it returns cleaner.ErrBusy.
-func (h held) CheckSwept(ctx context.Context, start int64) error {
-	l := h.log
-	return cleaning(h).locked(ctx, func() error {
+func (in inside) CheckSwept(ctx context.Context, start int64) error {
+	l := in.Of
+	return cleaning{in.Of}.locked(ctx, func() error {
 		switch {
 		case l.segmentsBelow(start) == 0:
 			return l.removal.finish()

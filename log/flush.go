@@ -247,7 +247,7 @@ func (l *Log) syncSegment(s *segment.Segment, size int64) error {
 }
 
 // SyncTime returns how long recent syncs of segments took in the logs of w, or 0 if there were none.
-func (held) SyncTime(w *Workers) time.Duration { return w.syncTimes.Recent() }
+func (in workersInside) SyncTime() time.Duration { return in.Of.syncTimes.Recent() }
 
 // flushIfDue asks the workers to flush after an append of size bytes whose caller does not
 // wait. It does nothing if the level needs no flush, or if the journal flushes.

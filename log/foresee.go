@@ -21,8 +21,8 @@ type loggedFrame struct {
 // Foresee returns where the batches of a frame are, or will be once they are applied. One goroutine calls it for the
 // frames of the log in the order in which they are logged. If it leaves some out, the places are unknown until the log
 // has reached the frames after them. The result is only a guess, because the segment may be rolled first.
-func (h held) Foresee(batches []byte) (segment, pos int64, isKnown bool) {
-	l := h.log
+func (in inside) Foresee(batches []byte) (segment, pos int64, isKnown bool) {
+	l := in.Of
 	first, next, isWhole := offsetsOf(batches)
 	if !isWhole || l.journal() == nil {
 		return 0, 0, false

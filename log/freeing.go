@@ -26,12 +26,12 @@ func (l *Log) afterMaintenance() {
 func (w *Workers) freeRemoved() bool { return w != nil && w.freer.FreeAll() }
 
 // FreeRemoved frees the blocks of the removed segments of w at once.
-func (held) FreeRemoved(w *Workers) { w.freeRemoved() }
+func (in workersInside) FreeRemoved() { in.Of.freeRemoved() }
 
 // DeferFreeing returns a file system for the directories of closed logs, which leaves the blocks of their segments to w.
-func (held) DeferFreeing(w *Workers, fsys vfs.FS) vfs.FS {
-	if w.isManual() {
+func (in workersInside) DeferFreeing(fsys vfs.FS) vfs.FS {
+	if in.Of.isManual() {
 		return fsys
 	}
-	return w.freer.Defer(fsys, func() bool { return !w.room.IsShort() })
+	return in.Of.freer.Defer(fsys, func() bool { return !in.Of.room.IsShort() })
 }

@@ -64,7 +64,7 @@ type counters struct {
 func (l *Log) AppendedBytes() int64 { return l.metrics.appendedBytes.Load() }
 
 // HasNewRecords reports whether anything but markers was appended since the log was opened. It takes no lock.
-func (h held) HasNewRecords() bool { return h.log.metrics.hasNewRecords.Load() }
+func (in inside) HasNewRecords() bool { return in.Of.metrics.hasNewRecords.Load() }
 
 // Metrics returns the current metrics. It holds the append lock briefly.
 func (l *Log) Metrics() Metrics {

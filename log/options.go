@@ -11,7 +11,6 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/clock"
-	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/units"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
@@ -110,10 +109,6 @@ type Options struct {
 	//
 	// Deprecated: only a store needs this.
 	Owned bool
-	// Store is set by a store, together with Owned.
-	//
-	// Deprecated: only a store needs this.
-	Store owner.Key
 	// Backing is the write buffer and the journal, and requires Workers. Without it, appends go straight into the
 	// segments.
 	//

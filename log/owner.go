@@ -52,15 +52,15 @@ func (o Owner) Close(ctx context.Context) (Points, error) {
 }
 
 // Abandon does the same as Log.Abandon.
-func (o Owner) Abandon() error { return o.do(held.Abandon) }
+func (o Owner) Abandon() error { return o.do(inside.Abandon) }
 
 // Unseat does the same as Log.Unseat.
-func (o Owner) Unseat() error { return o.do(held.Unseat) }
+func (o Owner) Unseat() error { return o.do(inside.Unseat) }
 
 // StopAppends does the same as Log.StopAppends.
 func (o Owner) StopAppends() {
 	if o.Log.storeOnly() == nil {
-		held{o.Log}.StopAppends()
+		inside{o.Log}.StopAppends()
 	}
 }
 
@@ -74,7 +74,7 @@ func (o Owner) SetConfig(c Config) {
 // Freeze makes appends wait until Thaw. It waits for another Freeze to end, unless ctx ends
 // first.
 func (o Owner) Freeze(ctx context.Context) error {
-	return o.do(func(h held) error { return h.Freeze(ctx) })
+	return o.do(func(h inside) error { return h.Freeze(ctx) })
 }
 
 // Thaw ends a Freeze.
@@ -85,11 +85,11 @@ func (o Owner) Thaw() {
 }
 
 // Ended reports whether the log is closed, or refuses appends because it will be.
-func (o Owner) Ended() bool { return held{o.Log}.Ended() }
+func (o Owner) Ended() bool { return inside{o.Log}.Ended() }
 
 // Frozen reports whether a Freeze keeps appends out. The configuration may have changed
 // when it ends.
-func (o Owner) Frozen() bool { return held{o.Log}.Frozen() }
+func (o Owner) Frozen() bool { return inside{o.Log}.Frozen() }
 
 // BeginCopy begins a copy; see Copy. Until Copy.End the log removes no segments and no producer
 // snapshots, unless the disk is full. For the log of a store Copy.Write returns ErrOwned: use
@@ -105,7 +105,7 @@ func (o Owner) BeginCopy() *Copy {
 // replaces it.
 //
 // Deprecated: only a store needs this.
-func (o Owner) Refusals() producerstate.Refusals { return held{o.Log}.Refusals() }
+func (o Owner) Refusals() producerstate.Refusals { return inside{o.Log}.Refusals() }
 
 // Stalled returns what the longest waiting operation waits for, and since when. now is the
 // time since a fixed moment, and above 0. A wait counts from the first call that saw it. A store
@@ -114,24 +114,24 @@ func (o Owner) Stalled(now time.Duration) (on WaitsFor, since time.Duration) {
 	if o.Log.storeOnly() != nil {
 		return WaitsForNothing, now
 	}
-	return held{o.Log}.Stalled(now)
+	return inside{o.Log}.Stalled(now)
 }
 
 // ShowEnded makes a read-only log show a decided transaction as ended, as the marker will
 // that recovery appends. It changes nothing on disk. Errors: ErrClosed, ErrNotReadOnly.
 func (o Owner) ShowEnded(m batch.Marker) error {
-	return o.do(func(h held) error { return h.ShowEnded(m) })
+	return o.do(func(h inside) error { return h.ShowEnded(m) })
 }
 
 // ShownEnds returns the markers of ShowEnded for transactions that were ongoing here.
-func (o Owner) ShownEnds() []batch.Marker { return held{o.Log}.ShownEnds() }
+func (o Owner) ShownEnds() []batch.Marker { return inside{o.Log}.ShownEnds() }
 
 // do calls f unless the log is that of a store.
-func (o Owner) do(f func(held) error) error {
+func (o Owner) do(f func(inside) error) error {
 	if err := o.Log.storeOnly(); err != nil {
 		return err
 	}
-	return f(held{o.Log})
+	return f(inside{o.Log})
 }
 
 // Unseat writes the write buffer to the segment as far as possible, and releases its memory if
@@ -174,7 +174,7 @@ func (l *Log) checkNotInternalTopic() error {
 
 // storeOnly returns ErrOwned if the log is that of a store.
 func (l *Log) storeOnly() error {
-	if l.o.Store.Fits() {
+	if l.o.Owned {
 		return ErrOwned
 	}
 	return nil
@@ -183,7 +183,7 @@ func (l *Log) storeOnly() error {
 // stateOfStore returns ErrInternalTopic if the log is that of a store's state topic. The
 // coordinator and the groups have its content in memory, so only they may change it.
 func (l *Log) stateOfStore() error {
-	if l.o.Store.Fits() {
+	if l.o.Owned {
 		return l.checkNotInternalTopic()
 	}
 	return nil

@@ -89,8 +89,8 @@ func (l *Log) ExpireProducers() int {
 }
 
 // LimitProducers makes the producers of the log count for the limit of its store, until the log is closed.
-func (h held) LimitProducers(limit *producerstate.Limit) {
-	l := h.log
+func (in inside) LimitProducers(limit *producerstate.Limit) {
+	l := in.Of
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	if !l.life.is(stageClosed) {
@@ -101,14 +101,14 @@ func (h held) LimitProducers(limit *producerstate.Limit) {
 
 // ForgetProducers removes the producers that cannot retry a batch and have been idle for a time. before is
 // Clock.SteadyAgo of that time. It returns their number.
-func (h held) ForgetProducers(idle time.Duration, before int64) int {
-	return h.log.removeProducers(idle, before, forgetting)
+func (in inside) ForgetProducers(idle time.Duration, before int64) int {
+	return in.Of.removeProducers(idle, before, forgetting)
 }
 
 // ShedProducers removes the producers that have ended or expired, if the log collects producers. A store calls it after
 // StopAppends, because its run may have been too short for ExpireProducers.
-func (h held) ShedProducers(hasEnded func(id int64) bool) {
-	l := h.log
+func (in inside) ShedProducers(hasEnded func(id int64) bool) {
+	l := in.Of
 	if !l.collectsProducers() {
 		return
 	}
@@ -119,8 +119,8 @@ func (h held) ShedProducers(hasEnded func(id int64) bool) {
 }
 
 // ExpireRefusals forgets the refused batches that will not be sent again, and returns the number of the others.
-func (h held) ExpireRefusals() int {
-	l := h.log
+func (in inside) ExpireRefusals() int {
+	l := in.Of
 	now := l.steady()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()

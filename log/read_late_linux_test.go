@@ -41,7 +41,7 @@ func (b *bed) appendLarge(transactions bool) {
 	}
 }
 
-var lateCommitted = held{}.AllowLate(ReadOptions{Isolation: ReadCommitted, InPlace: true}, 0)
+var lateCommitted = inside{}.AllowLate(ReadOptions{Isolation: ReadCommitted, InPlace: true}, 0)
 
 func isVerified(f *Fetched) bool { return f.verified() == f.Len() }
 
@@ -126,8 +126,8 @@ func TestReadLate_OnlyIfHeadersDecideNothingElse(t *testing.T) {
 		"transactions before startup":    {fill: func(b *bed) { b.appendLarge(true) }, reopen: true, o: lateCommitted},
 		"no transactions before startup": {fill: plainLog, reopen: true, o: lateCommitted, isLate: true},
 		"not allowed":                    {fill: plainLog, o: ReadOptions{InPlace: true}},
-		"copied":                         {fill: plainLog, o: held{}.AllowLate(ReadOptions{}, 0)},
-		"little after the first bytes":   {fill: plainLog, o: held{}.AllowLate(ReadOptions{InPlace: true}, 100<<10)},
+		"copied":                         {fill: plainLog, o: inside{}.AllowLate(ReadOptions{}, 0)},
+		"little after the first bytes":   {fill: plainLog, o: inside{}.AllowLate(ReadOptions{InPlace: true}, 100<<10)},
 		"small batches": {o: lateCommitted, fill: func(b *bed) {
 			for range 200 {
 				b.append(sized(batch.Plain, 1, 1<<10))

@@ -57,11 +57,11 @@ func (p *inPlace) check() error {
 }
 
 // Intact returns ErrFault if the bytes of f have changed. Call it in a function of f.View.
-func (held) Intact(f *Fetched) error {
-	if f == nil || f.fetchState == nil { // Calling isOpen would keep Intact from being inlined into Scan.
+func (in fetchedInside) Intact() error {
+	if in.Of == nil || in.Of.fetchState == nil { // Calling isOpen would keep Intact from being inlined into Scan.
 		return nil
 	}
-	return f.check()
+	return in.Of.check()
 }
 
 // View calls use and returns its error. Inside use, Bytes and Batches return the batches of a read with

@@ -8,8 +8,8 @@ import (
 // VerifyBatches checks the batches that readers can see from an offset on, and that no segment is
 // missing. It holds no lock, and after each read calls pause with its size and the next offset.
 // Errors: a *CorruptionError, ErrClosed, that of ctx, those of the file system.
-func (h held) VerifyBatches(ctx context.Context, from int64, pause func(bytes int, next int64)) error {
-	l := h.log
+func (in inside) VerifyBatches(ctx context.Context, from int64, pause func(bytes int, next int64)) error {
+	l := in.Of
 	for offset, end := from, l.front.HighWatermark(); ; {
 		if l.isTiered.Load() {
 			offset = max(offset, l.LocalStart())
@@ -46,8 +46,8 @@ func (h held) VerifyBatches(ctx context.Context, from int64, pause func(bytes in
 // damaged one or about DefaultReadBytes. Unlike Read it returns batches below the log start too, as
 // long as their segment exists: another node may need them to restore its first segment.
 // Errors: those of Read.
-func (h held) IntactBatches(offset int64, emit func([]byte) error) (err error) {
-	l, f := h.log, newFetched()
+func (in inside) IntactBatches(offset int64, emit func([]byte) error) (err error) {
+	l, f := in.Of, newFetched()
 	defer f.Close()
 	f.Frontiers, f.from = l.Frontiers(), offset
 	if v := l.view.Load(); v.find(offset) < 0 || offset >= f.HighWatermark {

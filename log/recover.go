@@ -98,8 +98,8 @@ func (l *Log) WritePieces() error {
 // Prepare runs the steps of Recover that cannot do without space, and that free the space which was allocated in
 // advance. A store does that for all its logs before any of them writes derived files. Recover returns the same
 // error, unless it succeeds in writing the pieces.
-func (h held) Prepare() error {
-	l := h.log
+func (in inside) Prepare() error {
+	l := in.Of
 	l.maintainMu.Lock()
 	defer l.maintainMu.Unlock()
 	p := l.loader

@@ -34,8 +34,8 @@ const (
 // if the last store was neither opening nor closing when it ended, and sameBoot if the machine has
 // not stopped since and the store has the same level. Afterwards the store settles the log if it is
 // Unsettled, and makes a checkpoint if it is Postponed.
-func (h held) Defer(served, sameBoot bool) {
-	l := h.log
+func (in inside) Defer(served, sameBoot bool) {
+	l := in.Of
 	l.maintainMu.Lock()
 	defer l.maintainMu.Unlock()
 	if p := l.loader; p != nil {
@@ -229,35 +229,35 @@ func (l *Log) advanceDurable() {
 
 // Behind reports whether Recover has left the sync of batches to the next checkpoint, although
 // the disk may have space.
-func (h held) Behind() bool { return h.log.opening.behind }
+func (in inside) Behind() bool { return in.Of.opening.behind }
 
 // Unsettled reports whether Recover has left syncs of files that have all their batches on the
 // disk. The first append at DurabilityFsync, a wait for the disk, a checkpoint and Close
 // settle the log if the store has not.
-func (h held) Unsettled() bool { return h.log.postponed.unsettled.Load() }
+func (in inside) Unsettled() bool { return in.Of.postponed.unsettled.Load() }
 
 // Settle makes these syncs. An I/O error disables appends.
-func (h held) Settle(ctx context.Context) error {
-	return h.log.withMaintainLock(ctx, h.log.runDeferredSyncs)
+func (in inside) Settle(ctx context.Context) error {
+	return in.Of.withMaintainLock(ctx, in.Of.runDeferredSyncs)
 }
 
 // BeginSettling prepares the log for a vfs.SyncAll of its directory, which it returns. After an
 // error, also of that call, use Settle.
-func (h held) BeginSettling(ctx context.Context) (dir string, err error) {
-	return h.log.o.Dir, h.log.withMaintainLock(ctx, func() error {
-		active, err := h.log.rewriteLength()
-		if err == nil && h.log.postponed.deferredSyncs.timeIndex {
-			err = rewriteLastTime(h.log.o.FS, active, false)
+func (in inside) BeginSettling(ctx context.Context) (dir string, err error) {
+	return in.Of.o.Dir, in.Of.withMaintainLock(ctx, func() error {
+		active, err := in.Of.rewriteLength()
+		if err == nil && in.Of.postponed.deferredSyncs.timeIndex {
+			err = rewriteLastTime(in.Of.o.FS, active, false)
 		}
 		return err
 	})
 }
 
 // Settled records that the directory was synced after BeginSettling.
-func (h held) Settled(ctx context.Context) error {
-	return h.log.withMaintainLock(ctx, func() error {
-		h.log.postponed.unsettled.Store(false)
-		h.log.advanceDurable()
+func (in inside) Settled(ctx context.Context) error {
+	return in.Of.withMaintainLock(ctx, func() error {
+		in.Of.postponed.unsettled.Store(false)
+		in.Of.advanceDurable()
 		return nil
 	})
 }

@@ -330,13 +330,13 @@ func (u *unackedCuts) removeOldest(n int) error {
 // EraseCuts removes the unacknowledged cuts that may have a copy of a removed record. A record that
 // was sent again has an offset from the cut's End on, so it stays until the log start or the rewritten
 // segments pass that offset.
-func (h held) EraseCuts(ctx context.Context) error {
-	u := &h.log.unacked
-	removedBelow := max(h.log.front.LogStart(), h.log.swaps.rewritten.Load())
+func (in inside) EraseCuts(ctx context.Context) error {
+	u := &in.Of.unacked
+	removedBelow := max(in.Of.front.LogStart(), in.Of.swaps.rewritten.Load())
 	if due := u.due.Load(); due == 0 || removedBelow < due {
 		return nil
 	}
-	return cleaning(h).locked(ctx, func() error {
+	return cleaning{in.Of}.locked(ctx, func() error {
 		n := 0
 		for n < len(u.files) && u.files[n].End < removedBelow {
 			n++

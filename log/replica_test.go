@@ -16,7 +16,7 @@ func TestApply_EpochWithoutBatchGivesWay(t *testing.T) {
 		succeed(t, b.l.BeginEpoch(5))
 		v := plain(1, "y")
 		v.Stamp(1, epoch)
-		fits, err := held{b.l}.Apply(t.Context(), v)
+		fits, err := inside{b.l}.Apply(t.Context(), v)
 		if fits != wantFits || (err == nil) != wantFits {
 			t.Errorf("a batch of epoch %d fits: %t, %v", epoch, fits, err)
 		}

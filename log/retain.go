@@ -40,7 +40,7 @@ func (l *Log) DeleteSuperseded(ctx context.Context, offset int64) (int64, error)
 	if err := l.stateOfStore(); err != nil {
 		return 0, err
 	}
-	return held{l}.DeleteSuperseded(ctx, offset)
+	return inside{l}.DeleteSuperseded(ctx, offset)
 }
 
 // Retain applies retention once, and returns the number of segments that it has removed. A log from Open does
@@ -118,8 +118,8 @@ func (c *Config) retention() (age time.Duration, bytes int64) {
 }
 
 // HasRetention reports whether the log has a limit of age or size.
-func (h held) HasRetention() bool {
-	age, bytes := h.log.config.Load().retention()
+func (in inside) HasRetention() bool {
+	age, bytes := in.Of.config.Load().retention()
 	return age > 0 || bytes > 0
 }
 

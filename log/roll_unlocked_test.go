@@ -89,7 +89,7 @@ func TestRoll_IsAwaitedByALeaderThatResigns(t *testing.T) {
 		b, finish := hangRoll(t, DurabilityFsync)
 		var end atomic.Int64
 		go func() {
-			held{b.l}.AwaitAppends()
+			inside{b.l}.AwaitAppends()
 			end.Store(b.l.Frontiers().LogEnd)
 		}()
 		synctest.Wait()

@@ -104,7 +104,7 @@ func (r *Room) Short() <-chan struct{} {
 func (w *Workers) Room() *Room { return &w.room }
 
 // Need returns what the disk has refused the logs of w.
-func (held) Need(w *Workers) *vfs.Need { return w.need() }
+func (in workersInside) Need() *vfs.Need { return in.Of.need() }
 
 // need returns what the disk has refused, or nil if w is nil.
 func (w *Workers) need() *vfs.Need {

@@ -360,19 +360,19 @@ func (m *startMove) sweep() (int64, error) {
 
 // DeleteAll does the same as Log.DeleteRecords for logs of one store, with one offset for each. each
 // calls do for 0 to n-1, and may do so in parallel. It returns an error or nil for each log.
-func (held) DeleteAll(ctx context.Context, logs []*Log, offsets []int64, each func(n int, do func(i int))) []error {
+func (inside) DeleteAll(ctx context.Context, logs []*Log, offsets []int64, each func(n int, do func(i int))) []error {
 	return errorsOf(startPass{each, func(i int, m *startMove) (int64, error) { return m.deleteBelow(offsets[i], false) }}.run(ctx, logs))
 }
 
 // RetainAll is to Log.Retain what DeleteAll is to Log.DeleteRecords.
-func (held) RetainAll(ctx context.Context, logs []*Log, each func(n int, do func(i int))) []error {
+func (inside) RetainAll(ctx context.Context, logs []*Log, each func(n int, do func(i int))) []error {
 	return errorsOf(startPass{each, func(_ int, m *startMove) (int64, error) { return m.retain() }}.run(ctx, logs))
 }
 
 // SweepAll records the present starts of logs and removes the segments below them, as DeleteAll does.
 // With secure it also moves the recorded recovery points beyond first segments that have deleted
 // records, so that replacing those needs no further rewrite of the checkpoint files.
-func (held) SweepAll(ctx context.Context, logs []*Log, secure bool, each func(n int, do func(i int))) []error {
+func (inside) SweepAll(ctx context.Context, logs []*Log, secure bool, each func(n int, do func(i int))) []error {
 	return errorsOf(startPass{each, func(_ int, m *startMove) (int64, error) {
 		l := m.log
 		chosen, err := m.sweep()
@@ -395,8 +395,8 @@ func errorsOf(moves []startMove) []error {
 // ApplyStart raises the log start to a committed one, and touches no file: the Raft log has the entry
 // until a checkpoint has recorded the start. SweepAll removes the segments. The journal must have been
 // flushed. fits is false if the log ends before the start.
-func (h held) ApplyStart(ctx context.Context, start int64) (fits bool, err error) {
-	l := h.log
+func (in inside) ApplyStart(ctx context.Context, start int64) (fits bool, err error) {
+	l := in.Of
 	if err := wait.Lock(ctx, &l.maintainMu); err != nil {
 		return true, err
 	}

@@ -9,7 +9,9 @@ import (
 
 // Throttle slows down the logs of w whose appends outrun the disk, so that their backlog stays below limit bytes.
 // allowance is the backlog of a log at which its checkpoint begins. Call Throttle before a log uses w.
-func (held) Throttle(w *Workers, allowance, limit int64) { w.throttle = throttle.New(allowance, limit) }
+func (in workersInside) Throttle(allowance, limit int64) {
+	in.Of.throttle = throttle.New(allowance, limit)
+}
 
 // throttle returns the throttle of the log, or nil. A member of a cluster has none, because Raft limits its rate.
 func (l *Log) throttle() *throttle.Throttle {

@@ -72,7 +72,7 @@ func throttledBed(t *testing.T) (*bed, *slowDisk) {
 	_, err := b.l.Close(t.Context())
 	succeed(t, err)
 	disk, w := &slowDisk{FS: b.fs}, NewWorkers(1)
-	held{}.Throttle(w, throttleAllowance, throttleLimit)
+	workersInside{w}.Throttle(throttleAllowance, throttleLimit)
 	b.o.FS, b.o.Workers, b.o.Events = disk, w, nil
 	b.open()
 	var flusher sync.WaitGroup

@@ -91,7 +91,7 @@ func (u *upkeep) finish(ctx context.Context) {
 	}
 	retain := func(ctx context.Context) bool {
 		if ctx.Err() != nil {
-			return !held{u.log}.HasRetention()
+			return !inside{u.log}.HasRetention()
 		}
 		u.retain(ctx)
 		return ctx.Err() == nil

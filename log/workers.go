@@ -25,6 +25,8 @@ import (
 // for which no caller waits, write buffered data to the segments, seal finished segments, prepare the next
 // ones, and free the disk space of removed ones.
 type Workers struct {
+	workersAccess
+
 	flushes *work.Queue
 	seals   *work.Queue
 	memory  memoryWork // has the queues for write-back
@@ -37,8 +39,8 @@ type Workers struct {
 	room     Room
 	advances advanceSet
 	cuts     sync.RWMutex       // see loader.applyCut
-	throttle *throttle.Throttle // see held.Throttle; may be nil
-	removed  func()             // see held.OnRemoval; may be nil
+	throttle *throttle.Throttle // see workersInside.Throttle; may be nil
+	removed  func()             // see workersInside.OnRemoval; may be nil
 
 	syncTimes latency.Average // of segments
 
@@ -133,7 +135,7 @@ func (w *Workers) countFlushes() int64 {
 }
 
 // Pace returns the pace for background work that begins now beside the logs of w, which may be nil.
-func (held) Pace(w *Workers) work.Pace { return work.NewPace(w.countFlushes) }
+func (in workersInside) Pace() work.Pace { return work.NewPace(in.Of.countFlushes) }
 
 // jobs is the background work of one log. Without Workers, all are nil and never run.
 type jobs struct {

@@ -8,9 +8,9 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/invariant"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/partition/topic"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -163,7 +163,7 @@ func (c *Coordinator) mark(k *completion, i int, m *batch.Marker, wait bool) (po
 	}
 	if !k.again && k.t.firsts == nil && l.Failed() == nil { // A failed log may need no marker.
 		isPlain := !invariant.Enabled || k.needsPlainMarker(i, l, m)
-		end, err := hook.EndOwnTransaction(c.background, l, k.marker, m, k.t.raised(), !wait)
+		end, err := owner.Inside(l).EndOwnTransaction(c.background, k.marker, m, k.t.raised(), !wait)
 		if !isPlain && err == nil {
 			invariant.Check(false, "%s has taken the common marker of %q, but needs another one", k.left.names[i], k.id)
 		}
@@ -229,7 +229,7 @@ func (c *Coordinator) logCompletion(ctx context.Context, k *completion) bool {
 // epochOf returns the coordinator epoch of a partition of the transaction log, which is
 // its leader epoch.
 func epochOf(l *log.Log) int32 {
-	return max(hook.NextEpoch(l), 0)
+	return max(owner.Inside(l).NextEpoch(), 0)
 }
 
 // showDecided makes decided transactions visible in read-only partitions that lack their
@@ -249,7 +249,7 @@ func (c *Coordinator) showDecided() (err error) {
 				continue // an ongoing transaction there is the next one
 			}
 			m := batch.Marker{Producer: e.t.Producer, Commit: e.t.commits(tp, info), Timestamp: c.now()}
-			if e := hook.Log(l).ShowEnded(m); e != nil && !errors.Is(e, log.ErrNotReadOnly) {
+			if e := owner.Inside(l).ShowEnded(m); e != nil && !errors.Is(e, log.ErrNotReadOnly) {
 				err = errors.Join(err, fmt.Errorf("show the end of a transaction in %s: %w", tp, e))
 			}
 		}

@@ -150,7 +150,7 @@ type watcher = interface{ TimedOut() }
 // HasTimedOut reports whether the coordinator has aborted the transaction that an id had with this epoch because of
 // its timeout. It knows only the last transaction that it has aborted.
 func (in inside) HasTimedOut(id string, epoch int16) bool {
-	s := in.c.shard(id)
+	s := in.Of.shard(id)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e := s.entries[id]

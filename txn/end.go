@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -80,7 +80,7 @@ func (h *handle) end(ctx context.Context, p batch.Producer, o EndOptions, rest *
 	if err := h.usable(ctx); err != nil {
 		return none, err
 	}
-	if err := hook.CheckDurability(o.Durability); err != nil {
+	if err := owner.Inside((*log.Log)(nil)).CheckDurability(o.Durability); err != nil {
 		return none, fmt.Errorf("%w: %w", ErrInvalidRequest, err)
 	}
 	if o.Prepared {
@@ -164,7 +164,7 @@ func (h *handle) finish(ctx context.Context, at position, o EndOptions, rest *[]
 	if last := len(k.ends) - 1; !slices.ContainsFunc(k.ends[:last], func(p position) bool { return p.log.Ordered() }) {
 		k.ends[last] = at
 	}
-	isAhead := func(p position) bool { return !hook.Reached(p.log, p.end, o.Durability) }
+	isAhead := func(p position) bool { return !owner.Inside(p.log).Reached(p.end, o.Durability) }
 	if rest != nil && slices.ContainsFunc(k.ends, isAhead) {
 		*rest = slices.Clone(k.ends)
 		return nil

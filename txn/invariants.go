@@ -6,8 +6,9 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/invariant"
+	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/topic"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -23,13 +24,13 @@ func (c *Coordinator) assertLocked(id string) {
 // logEnd is a log as it was before a barrier.
 type logEnd struct {
 	position
-	generation  hook.Generation
+	generation  loghost.Generation
 	config      *log.Config
 	isJournaled bool
 }
 
 func endOf(l *log.Log) logEnd {
-	e := logEnd{position: position{log: l}, generation: hook.GenerationOf(l), config: hook.LiveConfig(l)}
+	e := logEnd{position: position{log: l}, generation: owner.Inside(l).Generation(), config: owner.Inside(l).LiveConfig()}
 	e.isJournaled = e.config.Durability == log.DurabilityFsync && l.Ordered()
 	e.end = l.Frontiers().LogEnd
 	return e
@@ -44,8 +45,8 @@ func (e *logEnd) isExposed() bool {
 
 func (e *logEnd) isUnchanged() bool {
 	now := endOf(e.log)
-	isGone := hook.Ended(e.log) || e.log.Failed() != nil || e.generation.Truncated(e.end)
-	return !isGone && !hook.Frozen(e.log) && now.config == e.config && now.isJournaled == e.isJournaled
+	isGone := owner.Inside(e.log).Ended() || e.log.Failed() != nil || e.generation.Truncated(e.end)
+	return !isGone && !owner.Inside(e.log).Frozen() && now.config == e.config && now.isJournaled == e.isJournaled
 }
 
 // stage has the logs of a transaction before a barrier. It is nil in a release build, and without a store.

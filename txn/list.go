@@ -223,7 +223,7 @@ func (c *Coordinator) Abort(ctx context.Context, id string) error {
 // AbortAll aborts the ongoing transactions of the ids that match, except prepared ones, and returns their number. It waits
 // for all decisions at once, so that they share a flush. An id that fails does not keep it from aborting the others.
 func (in inside) AbortAll(ctx context.Context, ids *regexp.Regexp) (aborted int, failures error) {
-	c := in.c
+	c := in.Of
 	var decisions []position
 	for d := range c.All(Filter{States: []State{Ongoing}, Pattern: ids}) {
 		var at position
@@ -243,7 +243,7 @@ func (in inside) AbortAll(ctx context.Context, ids *regexp.Regexp) (aborted int,
 // IsCommitting reports whether the commit of an id is decided and not yet complete. If so, it also returns the error with
 // which the id's partition of the transaction log has failed, or nil.
 func (in inside) IsCommitting(id string) (bool, error) {
-	s := in.c.shard(id)
+	s := in.Of.shard(id)
 	s.mu.Lock()
 	e := s.entries[id]
 	isCommitting := e != nil && e.t.State == PrepareCommit
@@ -251,5 +251,5 @@ func (in inside) IsCommitting(id string) (bool, error) {
 	if !isCommitting {
 		return false, nil
 	}
-	return true, in.c.states[in.c.statePartitionOf(id)].log.Load().Failed()
+	return true, in.Of.states[in.Of.statePartitionOf(id)].log.Load().Failed()
 }

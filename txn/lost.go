@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -95,7 +95,7 @@ func (c *Coordinator) reopened(ctx context.Context, tp topic.Partition, lost boo
 func (c *Coordinator) voidGuards() {
 	for tp := range c.p.All() {
 		if l, err := c.p.Partition(tp); err == nil { // Otherwise it gets a new log, which has no guards.
-			hook.Log(l).VoidGuards()
+			owner.Inside(l).VoidGuards()
 		}
 	}
 }

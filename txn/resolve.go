@@ -6,8 +6,8 @@ import (
 	"sync"
 
 	"github.com/oncelog/oncelog/internal/basics/invariant"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -37,7 +37,7 @@ func (c *Coordinator) resolve(id string) handle {
 }
 
 // Handle returns the requests for one transactional id.
-func (in inside) Handle(id string) *handle { return new(in.c.resolve(id)) }
+func (in inside) Handle(id string) *handle { return new(in.Of.resolve(id)) }
 
 // entryLocked returns the entry of the id, or nil if it has none. The caller must hold the lock of the shard.
 func (h *handle) entryLocked() *entry {
@@ -61,7 +61,9 @@ type store interface {
 }
 
 // serves reports whether a log that was found earlier is certainly still that of its partition. l may be nil.
-func (c *Coordinator) serves(l *log.Log) bool { return l != nil && c.store != nil && !hook.Ended(l) }
+func (c *Coordinator) serves(l *log.Log) bool {
+	return l != nil && c.store != nil && !owner.Inside(l).Ended()
+}
 
 // servesAll is serves for all partitions of a list.
 func (c *Coordinator) servesAll(list *partitionList) bool {

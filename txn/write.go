@@ -7,7 +7,6 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -18,7 +17,7 @@ func (h *handle) write(ctx context.Context, l *log.Log, t *Transaction, found *p
 	c := h.c
 	t.V0, t.more = t.V0 && c.writesV0(), moreTags{}
 	t.isCut = t.isCut && t.State == Ongoing
-	most := hook.LiveConfig(l).BatchMost()
+	most := owner.Inside(l).LiveConfig().BatchMost()
 	w := statetopic.NewWriter()
 	b, err := c.buildRecord(w, h.id, t, found, most, durable)
 	switch {
@@ -54,7 +53,7 @@ func (c *Coordinator) publish(ctx context.Context, n int, l *log.Log, b batch.Ba
 		return position{}, fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
 	var a log.Appended
-	err := hook.AppendTo(ctx, l, &a, b, &log.AppendOptions{NoWait: true, Origin: log.OriginCoordinator, Reserve: reserve}, owner.BuiltIf(true))
+	err := owner.Inside(l).AppendTo(ctx, &a, b, &log.AppendOptions{NoWait: true, Origin: log.OriginCoordinator, Reserve: reserve}, owner.BuiltIf(true))
 	switch {
 	case err == nil:
 		return position{l, a.LastOffset + 1}, nil

@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/share/delivery"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -70,7 +70,7 @@ func (p *Partition) fetchInTurn(ctx context.Context, o Owner, options *FetchOpti
 		}
 		return err
 	}
-	if hook.Ended(at.data) { // the batches may be those of a new topic with the same name
+	if owner.Inside(at.data).Ended() { // the batches may be those of a new topic with the same name
 		_, err := p.dataLog()
 		return err
 	}

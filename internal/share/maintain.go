@@ -8,8 +8,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -31,7 +31,7 @@ func (c *Coordinator) Maintain(ctx context.Context) {
 	c.admin.Unlock()
 	c.report(ctx, topic.Partition{}, err)
 	for _, s := range shards {
-		if !hook.Ended(s.log) && s.log.Failed() == nil { // such a log has reported its error
+		if !owner.Inside(s.log).Ended() && s.log.Failed() == nil { // such a log has reported its error
 			c.report(ctx, s.name, c.trim(ctx, s))
 		}
 	}

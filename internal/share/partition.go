@@ -11,10 +11,10 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/share/delivery"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/tier/fetcher"
 	"github.com/oncelog/oncelog/log"
 )
@@ -136,7 +136,7 @@ func (p *Partition) lock() error {
 		p.mu.Unlock()
 		return err
 	}
-	if p.stale || hook.Ended(p.shard.log) {
+	if p.stale || owner.Inside(p.shard.log).Ended() {
 		p.setLoadLocked(load{})
 		p.mu.Unlock()
 		return ErrStale
@@ -201,7 +201,7 @@ func (p *Partition) unsavedLocked() bool {
 // dataLog returns the open log of the records. Errors: ErrStale if the topic is gone, and the error with
 // which the partition failed to open.
 func (p *Partition) dataLog() (*log.Log, error) {
-	if l := p.data.Load(); l != nil && !hook.Ended(l) {
+	if l := p.data.Load(); l != nil && !owner.Inside(l).Ended() {
 		return l, nil
 	}
 	l, err := p.c.dataLog(p.key)

@@ -9,7 +9,6 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/store/staterecord"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
 	"github.com/oncelog/oncelog/log"
@@ -156,7 +155,7 @@ func (p *Partition) append(ctx context.Context, w *statetopic.Writer, guard prod
 	b, err := w.Finish()
 	if err == nil {
 		o := log.AppendOptions{Origin: log.OriginCoordinator, NoWait: true, Guard: guard}
-		err = hook.AppendTo(ctx, p.shard.log, &a, b, &o, owner.BuiltOfAnySize())
+		err = owner.Inside(p.shard.log).AppendTo(ctx, &a, b, &o, owner.BuiltOfAnySize())
 	}
 	if err != nil {
 		p.mu.Lock()

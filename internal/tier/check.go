@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -48,7 +48,7 @@ func (t *Table) Check(l *log.Log) error {
 
 // hasLastBatch reports whether a log has the last batch of a segment, and whether that is known.
 func hasLastBatch(l *log.Log, e *Entry) (same, known bool, err error) {
-	local := hook.Log(l).Tier()
+	local := owner.Inside(l).Tier()
 	last, err := local.Batch(e.Next - 1)
 	if err == nil && last.CRC == e.LastCRC {
 		return true, true, nil

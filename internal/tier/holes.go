@@ -5,7 +5,7 @@ import (
 	"errors"
 	"math"
 
-	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -25,7 +25,7 @@ func (t *Table) FirstHole(ctx context.Context, l *log.Log, readAll bool) (*Hole,
 	}
 	for _, e := range entries {
 		// After an error the size is 0, and the segment is read.
-		bytes, _ := hook.Log(l).Tier().Bytes(e.Base, e.Next)
+		bytes, _ := owner.Inside(l).Tier().Bytes(e.Base, e.Next)
 		isSmaller := bytes < e.Size
 		if !isSmaller && !readAll {
 			continue

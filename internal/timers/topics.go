@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/share"
 	"github.com/oncelog/oncelog/internal/store/catalog"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -51,7 +51,7 @@ type target struct {
 
 // rules returns the present configuration of a topic.
 func (t *Timers) rules(of *target) (*log.Config, error) {
-	if of.log == nil || hook.Ended(of.log) {
+	if of.log == nil || owner.Inside(of.log).Ended() {
 		first, found := t.Catalog.Nth(of.name, 0)
 		if !found {
 			return nil, fmt.Errorf("%w: there is no topic %q; create it", catalog.ErrUnknownPartition, of.name)
@@ -62,7 +62,7 @@ func (t *Timers) rules(of *target) (*log.Config, error) {
 		}
 		of.log = l
 	}
-	return hook.LiveConfig(of.log), nil
+	return owner.Inside(of.log).LiveConfig(), nil
 }
 
 // check returns an error if the topics cannot keep the promises of timers. They can change at any time.
@@ -109,7 +109,7 @@ func (t *Timers) Prepare() error {
 	if err := t.checkOwn(); err != nil {
 		return err
 	}
-	if hook.LiveConfig(t.input.log).Timestamps != batch.LogAppendTime {
+	if owner.Inside(t.input.log).LiveConfig().Timestamps != batch.LogAppendTime {
 		if err := t.Stamp(); err != nil {
 			return fmt.Errorf("set LogAppendTime for the input: %w", err)
 		}
@@ -123,7 +123,7 @@ func (t *Timers) Prepare() error {
 }
 
 func (t *Timers) createFailed() error {
-	room := min(hook.LiveConfig(t.input.log).BatchMost()+letterRoom, timerBytesMax)
+	room := min(owner.Inside(t.input.log).LiveConfig().BatchMost()+letterRoom, timerBytesMax)
 	return t.create(t.failed.name, catalog.TopicConfig{BatchBytesMax: room})
 }
 

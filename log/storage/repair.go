@@ -82,14 +82,8 @@ type RepairPlan struct {
 	changes owner.Changes // nil in a plan that a program made
 }
 
-// SetChanges attaches to a plan the files that it writes. It does nothing without a valid key.
-//
-// Deprecated: only a store needs this. Programs cannot use it, because they cannot get a key.
-func SetChanges(k owner.Key, p *RepairPlan, c owner.Changes) {
-	if k.Fits() {
-		p.changes = c
-	}
-}
+// SetChanges attaches to a plan the files that it writes.
+func SetChanges(p *RepairPlan, c owner.Changes) { p.changes = c }
 
 // Needed reports whether there is anything to repair.
 func (p *RepairPlan) Needed() bool {

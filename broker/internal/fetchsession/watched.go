@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -33,7 +33,7 @@ const uncounted = -1
 
 // IsIdle reports whether the partition would pass its checks again, and a read would find only the offsets in At.
 func (p *Watched) IsIdle() bool {
-	return p.idle && p.Log.Frontiers() == p.At && hook.NextEpoch(p.Log) == p.epoch && !hook.Ended(p.Log)
+	return p.idle && p.Log.Frontiers() == p.At && owner.Inside(p.Log).NextEpoch() == p.epoch && !owner.Inside(p.Log).Ended()
 }
 
 // Observe records the state of the partition's log, which is nil if the client may not read it or there is none.
@@ -43,7 +43,7 @@ func (p *Watched) Observe(l *log.Log) {
 	p.Log = l
 	if l != nil {
 		p.At = l.Frontiers()
-		p.epoch = hook.NextEpoch(l)
+		p.epoch = owner.Inside(l).NextEpoch()
 	}
 }
 
@@ -112,7 +112,7 @@ func (w *Watchlist) count(p *Watched, missing int64) int64 {
 	if !p.named {
 		return missing
 	}
-	if missing <= batch.HeaderSize || hook.Ended(p.Log) { // Any batch is enough, and so is an error.
+	if missing <= batch.HeaderSize || owner.Inside(p.Log).Ended() { // Any batch is enough, and so is an error.
 		return 0
 	}
 	p.At = p.Log.Frontiers() // This is first, so that the watch reports all that is not counted.

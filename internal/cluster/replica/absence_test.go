@@ -70,7 +70,7 @@ func TestCopy_CompactedWhileAway(t *testing.T) {
 		check(away.Close(ctx))
 		before := away.mem.KillClone()
 		away.open().wantMissedOnly(c.nodes[0])
-		epochs := func(n *node) string { return fmt.Sprint(must(n.store().HeldLog(owner.Store(), t0)).Epochs()) }
+		epochs := func(n *node) string { return fmt.Sprint(must(owner.Inside(n.store()).Log(t0)).Epochs()) }
 		want(epochs(away) == epochs(c.nodes[0]), "the epochs are %s, want %s", epochs(away), epochs(c.nodes[0]))
 		other.wantMissedOnly(away) // its log ends inside one of the empty batches
 		check(away.powerLoss(nil).Verify(ctx))
@@ -167,7 +167,7 @@ func TestHeal_AfterCompactedCopy(t *testing.T) {
 		s := c.leadLarge(compacted)
 		away, uncompacted := c.nodes[1], c.nodes[2]
 		size := int64(0)
-		eachBatch(must(s.HeldLog(owner.Store(), t0)), func(b batch.Batch) { size += int64(len(b)) })
+		eachBatch(must(owner.Inside(s).Log(t0)), func(b batch.Batch) { size += int64(len(b)) })
 		for i := range 5 {
 			c.put(s, "hot", fmt.Sprint(i))
 		}

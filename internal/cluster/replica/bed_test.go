@@ -345,7 +345,7 @@ type keyed struct{ key, value string }
 
 // committed returns the records that read_committed shows, by offset.
 func committed(s *oncelog.Store, tp oncelog.TopicPartition) map[int64]keyed {
-	l := must(s.HeldLog(owner.Store(), tp))
+	l := must(owner.Inside(s).Log(tp))
 	f := l.Frontiers()
 	aborted := must(l.Aborted(f.LogStart, f.HighWatermark))
 	all := map[int64]keyed{}
@@ -403,7 +403,7 @@ func state(s *oncelog.Store) map[string]string {
 		all["topic "+t.Name] = fmt.Sprintf("%+v", t)
 		for _, i := range t.Partitions {
 			tp := partition(t.Name, i)
-			l := must(s.HeldLog(owner.Store(), tp))
+			l := must(owner.Inside(s).Log(tp))
 			f := l.Frontiers()
 			all[tp.String()+" frontiers"] = fmt.Sprintf("%+v", f)
 			all[tp.String()+" ongoing"] = fmt.Sprint(l.Ongoing())

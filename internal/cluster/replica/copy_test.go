@@ -110,7 +110,7 @@ func TestCopy_CompactedMeanwhile(t *testing.T) {
 		must(s.Append(ctx, t0, c.recordOf(batch.BuilderOptions{Producer: p, Transactional: true}, "other", "v", 0), oncelog.AppendOptions{TransactionalID: "x"}))
 		must(s.Transactions().End(ctx, "x", p, txn.EndOptions{Commit: true, TV2: true}))
 		c.nodes[0].compact(t0)
-		eachBatch(must(s.HeldLog(owner.Store(), t0)), func(b batch.Batch) { want(b.BaseOffset() != 1 || b.RecordCount() == 0, "the marker is still there") })
+		eachBatch(must(owner.Inside(s).Log(t0)), func(b batch.Batch) { want(b.BaseOffset() != 1 || b.RecordCount() == 0, "the marker is still there") })
 		check(n.copyFrom(c.nodes[0]))
 		want(fmt.Sprint(table(committed(n.store(), t0))) == "map[other:v]", "the table is %v", table(committed(n.store(), t0)))
 		wantEqual(n.powerLoss(nil).store(), s)

@@ -223,7 +223,7 @@ func (h *history) write(s *oncelog.Store) error {
 		}
 		return err
 	case op < 15:
-		_, err := must(s.HeldLog(owner.Store(), partition("d", 0))).Retain(ctx)
+		_, err := must(owner.Inside(s).Log(partition("d", 0))).Retain(ctx)
 		h.leader.Work(ctx)
 		return err
 	case op < 16:

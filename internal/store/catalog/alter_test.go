@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -27,7 +28,7 @@ func TestAlterTopic_LevelOfFailedPartition(t *testing.T) {
 		t.Fatal(err)
 	}
 	fsys.SetPlan(faultfs.Plan{Faults: []faultfs.Fault{{Kinds: []faultfs.Kind{faultfs.Write}, Match: func(op faultfs.Op) bool { return strings.HasSuffix(op.Name, ".log") }}}})
-	if err := own(l).Unseat(); !errors.Is(err, log.ErrLatched) {
+	if err := owner.Inside(l).Unseat(); !errors.Is(err, log.ErrLatched) {
 		t.Fatalf("write back: %v", err)
 	}
 	fsync := TopicConfig{Durability: log.DurabilityFsync}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -307,5 +308,5 @@ func (c *Catalog) SyncTime() time.Duration {
 	if c.workers == nil {
 		return 0
 	}
-	return own(nil).SyncTime(c.workers)
+	return owner.Inside(c.workers).SyncTime()
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/leaderepoch"
@@ -133,14 +134,14 @@ func (b *backup) cut(ctx context.Context) error {
 	b.copies = make([]*log.Copy, len(b.members))
 	for i, p := range b.members {
 		if p.log != nil {
-			b.copies[i] = own(p.log).BeginCopy()
+			b.copies[i] = owner.Inside(p.log).BeginCopy()
 			begun = append(begun, b.copies[i])
 		}
 	}
 	log.CutCopies(begun)
 	for i, p := range b.members {
 		if p.log != nil {
-			own(p.log).Send(b.copies[i]).AllowRemoval()
+			owner.Inside(p.log).Send(b.copies[i]).AllowRemoval()
 		}
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
@@ -46,7 +47,7 @@ func (d *deferredSyncs) work() {
 // update records whether any log has something left.
 func (d *deferredSyncs) update() { d.pending.Store(slices.ContainsFunc(d.store.serving(), isBehind)) }
 
-func isBehind(p *partition) bool { return p.log.Postponed() || own(p.log).Unsettled() }
+func isBehind(p *partition) bool { return p.log.Postponed() || owner.Inside(p.log).Unsettled() }
 
 // catchUp checkpoints the chosen logs if their recovery postponed that. It does so only once the
 // reserve is allocated, because a checkpoint may need all other space.
@@ -78,8 +79,8 @@ func (c *Catalog) settle(ctx context.Context, list []*partition) []error {
 	c.settleTogether(ctx, list)
 	errs := make([]error, len(list))
 	_ = inParallel(len(list), c.o.Parallelism, func(i int) error {
-		if l := list[i].log; l != nil && own(l).Unsettled() {
-			errs[i] = own(l).Settle(ctx)
+		if l := list[i].log; l != nil && owner.Inside(l).Unsettled() {
+			errs[i] = owner.Inside(l).Settle(ctx)
 		}
 		return nil
 	})
@@ -93,20 +94,20 @@ func (c *Catalog) settle(ctx context.Context, list []*partition) []error {
 // has been open since startup.
 func (c *Catalog) settleTogether(ctx context.Context, list []*partition) {
 	list = slices.DeleteFunc(slices.Clone(list), func(p *partition) bool {
-		return p.log == nil || p.log.Failed() != nil || !own(p.log).Unsettled()
+		return p.log == nil || p.log.Failed() != nil || !owner.Inside(p.log).Unsettled()
 	})
 	if !c.syncsTogether(len(list)) {
 		return
 	}
 	dirs := make([]string, len(list))
 	err := inParallel(len(list), c.o.Parallelism, func(i int) (err error) {
-		dirs[i], err = own(list[i].log).BeginSettling(ctx)
+		dirs[i], err = owner.Inside(list[i].log).BeginSettling(ctx)
 		return err
 	})
 	if err != nil || c.lock.SyncAll(c.o.Log.FS, dirs) != nil {
 		return
 	}
 	for _, p := range list {
-		_ = own(p.log).Settled(ctx) // it is closed, or stays unsettled
+		_ = owner.Inside(p.log).Settled(ctx) // it is closed, or stays unsettled
 	}
 }

@@ -6,12 +6,12 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/cleaner"
 	"github.com/oncelog/oncelog/internal/partition/eventlog"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/datadir"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
@@ -110,9 +110,6 @@ func (c *Catalog) SyncLogs(ctx context.Context, logs []*log.Log) error {
 	return inParallel(len(logs), limit, func(i int) error { return logs[i].Sync(ctx) })
 }
 
-// own returns the owner's methods of a log, which only its store may call.
-var own = hook.Log
-
 // place adds partitions, or replaces those with the same name.
 func (c *Catalog) place(list ...*partition) {
 	c.mu.Lock()
@@ -125,7 +122,7 @@ func (c *Catalog) placeLocked(list ...*partition) {
 	for _, p := range list {
 		p.reportIDs(&c.usedIDs)
 		if p.log != nil {
-			own(p.log).LimitProducers(&c.producers)
+			owner.Inside(p.log).LimitProducers(&c.producers)
 		}
 		if c.member == nil {
 			p.succeed(c.partitions[p.Partition])
@@ -168,3 +165,6 @@ func (c *Catalog) event(e Event) {
 		c.member.ReadFailed(e.Partition, e.Err)
 	}
 }
+
+// anyLog has the operations of package log that concern several logs.
+var anyLog = owner.Inside((*log.Log)(nil))

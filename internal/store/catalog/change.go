@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/datadir"
@@ -136,10 +137,10 @@ func (c *Catalog) alterLocked(ctx context.Context, name string, config TopicConf
 		// Recovery uses the level in the manifest. So everything that was appended at the old
 		// level must be in the segments, and recorded, before the manifest has the new one.
 		for _, p := range list {
-			if err := own(p.log).Freeze(ctx); err != nil {
+			if err := owner.Inside(p.log).Freeze(ctx); err != nil {
 				return err
 			}
-			defer own(p.log).Thaw()
+			defer owner.Inside(p.log).Thaw()
 		}
 		if err := c.emptyBuffers(ctx, list); err != nil {
 			return err
@@ -295,7 +296,7 @@ func (c *Catalog) amend(ch *datadir.Change) error {
 	for _, t := range ch.Topics {
 		for _, p := range c.partitionMap.of(t.Name) {
 			if p.log != nil && p.log.Failed() == nil {
-				own(p.log).SetConfig(c.o.logConfig(t.Name, t.Config))
+				owner.Inside(p.log).SetConfig(c.o.logConfig(t.Name, t.Config))
 			}
 		}
 	}
@@ -382,7 +383,7 @@ func (c *Catalog) refuse(list []*partition, cause error) {
 	var final log.Metrics
 	for _, p := range list {
 		// Everything is durable: an error of closing the files loses nothing.
-		_ = own(p.log).Abandon()
+		_ = owner.Inside(p.log).Abandon()
 		addCounters(&final, p.log.Metrics())
 	}
 	c.mu.Lock()
@@ -412,7 +413,7 @@ func (c *Catalog) emptyBuffers(ctx context.Context, list []*partition) error {
 	if err := c.checkpointAll(ctx, list); err != nil {
 		return err
 	}
-	return inParallel(len(list), c.o.Parallelism, func(i int) error { return own(list[i].log).Unseat() })
+	return inParallel(len(list), c.o.Parallelism, func(i int) error { return owner.Inside(list[i].log).Unseat() })
 }
 
 // failedOf returns the error of a failed partition of the topic, or nil. What such a partition

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/work"
 	"github.com/oncelog/oncelog/internal/partition/topic"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -88,7 +88,7 @@ func (c *Catalog) checkpointEach(ctx context.Context, n int, do func(i int) erro
 	}
 	began, flushed := time.Now(), c.JournalStats().Bytes
 	due := func() float64 { return c.dueShare(time.Since(began), c.JournalStats().Bytes-flushed) }
-	schedule := work.NewSchedule(hook.Pace(c.workers), n, c.o.Parallelism, due)
+	schedule := work.NewSchedule(owner.Inside(c.workers).Pace(), n, c.o.Parallelism, due)
 	return inParallel(n, c.o.Parallelism, func(i int) (err error) {
 		schedule.Do(ctx, func() { err = do(i) })
 		return err
@@ -124,7 +124,7 @@ func (c *Catalog) recordPoints(ctx context.Context, list []*partition, marks boo
 	}
 	for i, p := range list {
 		if p.log != nil {
-			own(p.log).Recorded(points[i])
+			owner.Inside(p.log).Recorded(points[i])
 		}
 	}
 	return nil

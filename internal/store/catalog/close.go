@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/store/datadir"
@@ -100,7 +101,7 @@ func (s *shutdown) run(ctx context.Context) error {
 	list := c.all()
 	settled := c.member.drained(ctx, s.flushJournal(ctx, list))
 	for _, p := range c.leaving { // Their deletion is still in doubt.
-		_ = own(p.log).Abandon() // What it has in memory stays, as after a crash.
+		_ = owner.Inside(p.log).Abandon() // What it has in memory stays, as after a crash.
 	}
 	if c.workers != nil {
 		c.workers.Close()
@@ -173,7 +174,7 @@ func (s *shutdown) endChanges(ctx context.Context) error {
 func (s *shutdown) stopAppends(list []*partition) {
 	_ = inParallel(len(list), s.c.o.Parallelism, func(i int) error {
 		if list[i].log != nil {
-			own(list[i].log).StopAppends()
+			owner.Inside(list[i].log).StopAppends()
 		}
 		return nil
 	})
@@ -204,9 +205,9 @@ func (s *shutdown) closeLog(ctx context.Context, p *partition) error {
 		return p.abandon()
 	}
 	if err := ctx.Err(); err != nil {
-		return errors.Join(fmt.Errorf("close %s: %w", p.Partition, err), own(p.log).Abandon())
+		return errors.Join(fmt.Errorf("close %s: %w", p.Partition, err), owner.Inside(p.log).Abandon())
 	}
-	points, lacksFiles, err := own(p.log).Stop(ctx)
+	points, lacksFiles, err := owner.Inside(p.log).Stop(ctx)
 	if err != nil {
 		return fmt.Errorf("close %s: %w", p.Partition, err)
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/cleaner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
@@ -71,7 +72,7 @@ func (k *compaction) Targets() (targets []cleaner.Target) {
 		policy, not := k.policy(name)
 		for _, p := range k.registry.partitionMap.of(name) {
 			if not == "" && p.log != nil && p.log.Failed() == nil {
-				targets = append(targets, cleaner.Target{Partition: p.Partition, Log: own(p.log).Cleaning(), Policy: policy})
+				targets = append(targets, cleaner.Target{Partition: p.Partition, Log: owner.Inside(p.log).Cleaning(), Policy: policy})
 			}
 		}
 	}
@@ -90,7 +91,7 @@ func (k *compaction) target(tp topic.Partition) (t cleaner.Target, not string, e
 		return t, "", err
 	}
 	policy, not := k.policy(tp.Topic)
-	return cleaner.Target{Partition: tp, Log: own(l).Cleaning(), Policy: policy}, not, nil
+	return cleaner.Target{Partition: tp, Log: owner.Inside(l).Cleaning(), Policy: policy}, not, nil
 }
 
 func (k *compaction) Cleaned(t cleaner.Target) int64 { return k.checkpoints.Cleaned(t.Partition) }
@@ -102,7 +103,7 @@ func (k *compaction) SetCleaned(t cleaner.Target, offset int64, mayDefer bool) e
 	}
 	return set(t.Partition, offset, func() bool {
 		p := k.registry.partitionMap.find(t.Partition)
-		return p != nil && p.log != nil && own(p.log).Cleaning() == t.Log
+		return p != nil && p.log != nil && owner.Inside(p.log).Cleaning() == t.Log
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/clock"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/segment"
@@ -89,13 +90,13 @@ func (c *Catalog) Cut(ctx context.Context) (*Cut, error) {
 	epochs, copies := c.epochs.forCopy(cut.Manifest, members), make([]*log.Copy, len(members))
 	for i, p := range members {
 		cleaned := c.checkpoints.Cleaned(p.Partition) // first: the cleaner raises it after its swap
-		copies[i] = own(p.log).BeginCopy()
+		copies[i] = owner.Inside(p.log).BeginCopy()
 		cut.Partitions = append(cut.Partitions, &CutPartition{Log: p.log, copy: copies[i],
 			Bounds: Bounds{Partition: p.Partition, Cleaned: cleaned, Epoch: epochs[cut.Manifest.EpochKey(p.Partition)].Epoch}})
 	}
 	log.CutCopies(copies)
 	for _, p := range cut.Partitions {
-		files := own(p.Log).Send(p.copy)
+		files := owner.Inside(p.Log).Send(p.copy)
 		files.AllowRemoval()
 		f := files.Frontiers()
 		p.Files, p.Start, p.End = files, f.LogStart, f.HighWatermark

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
@@ -78,7 +79,7 @@ func (c *Catalog) drop(ch *datadir.Change) error {
 	c.leaving = gone // it was empty: changeable resolves what is in doubt
 	c.mu.Unlock()
 	for _, p := range gone {
-		own(p.log).StopAppends()
+		owner.Inside(p.log).StopAppends()
 	}
 	for _, p := range refused {
 		_ = p.abandon() // it was only read
@@ -103,7 +104,7 @@ func (c *Catalog) abandonLeaving() {
 	var final log.Metrics
 	for _, p := range c.leaving {
 		// The files are removed next: an error of closing them loses nothing.
-		_ = own(p.log).Abandon()
+		_ = owner.Inside(p.log).Abandon()
 		c.backing.release(wal.Key{Topic: p.log.TopicID(), Partition: p.Index})
 		addCounters(&final, p.log.Metrics())
 	}

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"sync"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/leaderepoch"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -72,9 +73,9 @@ func (t *leaderEpochs) begin(next leaderepoch.Table, m datadir.StoredPartition, 
 	}
 	e := next[m.EpochKey()]
 	if e.Need == leaderepoch.NeedLost && !t.o.ReadOnly {
-		t.shortened.Store(m.Partition, own(l).Found().End)
+		t.shortened.Store(m.Partition, owner.Inside(l).Found().End)
 	}
-	if now := e.Opened(own(l).Found(), byClock); now != e && !t.o.ReadOnly {
+	if now := e.Opened(owner.Inside(l).Found(), byClock); now != e && !t.o.ReadOnly {
 		e, next[m.EpochKey()] = now, now
 		if t.o.machineClock {
 			process.Began(e.Epoch, t.o.Log.Now())
@@ -88,8 +89,8 @@ func (t *leaderEpochs) elected() bool { return t.o.Log.Replicated || t.o.Node.Lo
 
 // awaitEpoch gives a log the epoch of its entry, if no batch has it yet.
 func awaitEpoch(l *log.Log, e leaderepoch.Entry) {
-	if e.Awaits(own(l).Found()) {
-		own(l).AwaitEpoch(e.Epoch)
+	if e.Awaits(owner.Inside(l).Found()) {
+		owner.Inside(l).AwaitEpoch(e.Epoch)
 	}
 }
 

@@ -10,13 +10,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/basics/work"
 	"github.com/oncelog/oncelog/internal/partition/cleaner"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -277,7 +277,7 @@ func (e *eraser) eraseShortened(ctx context.Context, requests int64, due []short
 	rewrites := !e.o.Compaction.Disabled
 	if rewrites {
 		errs := make([]error, len(due))
-		e.o.each(len(due), func(i int) { errs[i] = own(due[i].log).SealDeleted(ctx, due[i].start) })
+		e.o.each(len(due), func(i int) { errs[i] = owner.Inside(due[i].log).SealDeleted(ctx, due[i].start) })
 		due = succeeded(due, errs, failed)
 	}
 	due = e.sweep(ctx, due, rewrites, failed)
@@ -312,13 +312,13 @@ func (e *eraser) rewrite(ctx context.Context, due []shortened) (int64, []error) 
 	errs := make([]error, len(due))
 	erase := func(i int) {
 		s := due[i]
-		n, err := e.cleaner.EraseBelow(ctx, cleaner.Target{Partition: s.Partition, Log: own(s.log).Cleaning()}, s.start, emptyJournal)
+		n, err := e.cleaner.EraseBelow(ctx, cleaner.Target{Partition: s.Partition, Log: owner.Inside(s.log).Cleaning()}, s.start, emptyJournal)
 		errs[i] = err
 		written.Add(n)
 	}
 	sizes := make([]int64, len(due))
 	_ = inParallel(len(due), min(e.o.Parallelism, rewritesMax), func(i int) error {
-		state, err := own(due[i].log).Cleaning().State()
+		state, err := owner.Inside(due[i].log).Cleaning().State()
 		if err != nil {
 			errs[i] = err
 			return nil
@@ -352,10 +352,10 @@ func (e *eraser) sweep(ctx context.Context, due []shortened, secure bool, failed
 	for i, s := range due {
 		logs[i] = s.log
 	}
-	errs := hook.SweepAll(ctx, logs, secure, e.o.each)
+	errs := anyLog.SweepAll(ctx, logs, secure, e.o.each)
 	for i, s := range due {
 		if errs[i] == nil {
-			errs[i] = own(s.log).CheckSwept(ctx, s.start)
+			errs[i] = owner.Inside(s.log).CheckSwept(ctx, s.start)
 		}
 	}
 	return succeeded(due, errs, failed)
@@ -381,7 +381,7 @@ func (e *eraser) eraseCuts(ctx context.Context) (pause time.Duration) {
 		if p.log == nil || p.log.Failed() != nil { // Reopen requests an erasure
 			continue
 		}
-		if err := own(p.log).EraseCuts(ctx); err != nil && !errors.Is(err, log.ErrClosed) {
+		if err := owner.Inside(p.log).EraseCuts(ctx); err != nil && !errors.Is(err, log.ErrClosed) {
 			e.store.failed(p.Partition, "erasure", err)
 			e.cuts.Wake()
 			pause = min(eraseRetry, e.o.CheckpointInterval)
@@ -433,7 +433,7 @@ func (c *Catalog) eraseMapped() error {
 			if p.log == nil || p.log.Failed() != nil { // its slots stay until Reopen, which requests an erasure
 				continue
 			}
-			if err := own(p.log).ReleaseSlots(); !errors.Is(err, log.ErrClosed) {
+			if err := owner.Inside(p.log).ReleaseSlots(); !errors.Is(err, log.ErrClosed) {
 				errs.add(err)
 			}
 		}
@@ -503,7 +503,7 @@ func (w *spaceWaits) stillLacking(ctx context.Context, c *cleaner.Cleaner, s sho
 	if last.copy == nil || last.start != s.start || last.first != firstSegment(s.log) {
 		return nil
 	}
-	if c.MayFit(ctx, own(s.log).Cleaning(), last.copy) {
+	if c.MayFit(ctx, owner.Inside(s.log).Cleaning(), last.copy) {
 		return nil
 	}
 	return last.copy
@@ -511,7 +511,7 @@ func (w *spaceWaits) stillLacking(ctx context.Context, c *cleaner.Cleaner, s sho
 
 // firstSegment returns the first segment of a log, or nil if the log is closed.
 func firstSegment(l *log.Log) *segment.Segment {
-	state, err := own(l).Cleaning().State()
+	state, err := owner.Inside(l).Cleaning().State()
 	if err != nil {
 		return nil
 	}

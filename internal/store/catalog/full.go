@@ -3,8 +3,8 @@ package catalog
 import (
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/store/datadir"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -42,7 +42,7 @@ func (c *Catalog) Space() (s Space) {
 	return s
 }
 
-func (c *Catalog) need() *vfs.Need { return own(nil).Need(c.workers) }
+func (c *Catalog) need() *vfs.Need { return owner.Inside(c.workers).Need() }
 
 // neededBytes returns the free space with which the refused allocation would succeed, or 0 if there is none.
 func (c *Catalog) neededBytes() int64 {
@@ -72,11 +72,11 @@ func (c *Catalog) checkRoomForJournal() {
 // and the reserve is allocated again.
 func (c *Catalog) regainRoom() {
 	if j := c.journal(); j != nil && j.IsOutOfSpace() {
-		hook.GiveBack(c.workers)
+		owner.Inside(c.workers).GiveBack()
 		j.TryFlush()
 	}
 	if c.workers.Room().IsShort() {
-		hook.GiveBack(c.workers)
+		owner.Inside(c.workers).GiveBack()
 		c.reserve.Regain()
 		c.deferred.catchUp(func(*log.Log) bool { return true })
 	}
@@ -90,7 +90,7 @@ func (c *Catalog) retryNeed() {
 		c.reserve.lacksFile.Store(false)
 		return
 	}
-	hook.GiveBack(c.workers)
+	owner.Inside(c.workers).GiveBack()
 	free, _ := vfs.Space(c.fs, c.dir)
 	mayFit := free < 0 || free >= needed
 	fits := mayFit && c.reserve.fits(needed)

@@ -12,6 +12,7 @@ import (
 	"runtime"
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/datadir"
@@ -254,7 +255,7 @@ func (g *growth) openLogs(ctx context.Context) ([]*partition, error) {
 		}
 		list[i] = &partition{Partition: g.members[i].Partition, log: l}
 		if together {
-			own(l).Defer(false, false)
+			owner.Inside(l).Defer(false, false)
 		}
 		_, err = l.Recover(ctx)
 		return err
@@ -265,7 +266,7 @@ func (g *growth) openLogs(ctx context.Context) ([]*partition, error) {
 	if err != nil {
 		for _, p := range list {
 			if p != nil {
-				err = errors.Join(err, own(p.log).Abandon())
+				err = errors.Join(err, owner.Inside(p.log).Abandon())
 			}
 		}
 		return nil, err

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
@@ -67,7 +68,7 @@ func TestDeleteTopic_FrozenPartition(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := own(l).Freeze(t.Context()); err != nil { // Log.Freeze does nothing on a log of a store
+	if err := owner.Inside(l).Freeze(t.Context()); err != nil { // Log.Freeze does nothing on a log of a store
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
@@ -75,7 +76,7 @@ func TestDeleteTopic_FrozenPartition(t *testing.T) {
 	if err := c.DeleteTopic(ctx, "a"); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("got %v, want the end of the context", err)
 	}
-	own(l).Thaw()
+	owner.Inside(l).Thaw()
 	c.manifestNow()
 	if _, err := c.Partition(at("a", 0)); !errors.Is(err, ErrUnknownPartition) {
 		t.Errorf("the topic is not deleted: %v", err)

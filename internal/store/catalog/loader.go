@@ -38,11 +38,11 @@ func (ld loader) options(m datadir.StoredPartition, points log.Points) log.Optio
 	o.SetSource(d.Source(m))
 	o.Config = c.o.logConfig(m.Partition.Topic, m.Topic.Config)
 	o.Points = points
-	o.ReadOnly, o.Events, o.Owned, o.Store = c.o.ReadOnly, c.logEvent, true, owner.Store()
+	o.ReadOnly, o.Events, o.Owned = c.o.ReadOnly, c.logEvent, true
 	if !c.o.ReadOnly {
 		c.mu.RLock()
 		if before := c.partitions[m.Partition]; before != nil && before.log != nil {
-			o.Refusals = own(before.log).Refusals()
+			o.Refusals = owner.Inside(before.log).Refusals()
 		}
 		c.mu.RUnlock()
 		o.Checkpoints, o.Workers = c.checkpoints, c.workers
@@ -140,6 +140,6 @@ func (ld loader) reload(ctx context.Context, m datadir.StoredPartition, visible 
 	if err != nil {
 		return nil, err
 	}
-	own(l).Recorded(points)
+	owner.Inside(l).Recorded(points)
 	return l, nil
 }

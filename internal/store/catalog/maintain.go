@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
@@ -141,7 +142,7 @@ func (m *maintenance) checkpointDue(now time.Time) (busy bool) {
 		m.isFilling = m.isFilling || s.early || pending > c.o.CheckpointBytes/fillingShare
 		isLarge := pending >= c.o.CheckpointBytes && hasPassed(c.o.CheckpointInterval, s.failedAt, now)
 		isRest := s.early && pending == 0 && !awaitsJournal(p.log) // No later append will cause its checkpoint.
-		isTimed := (isRound && isWritten) || (asksLogs && own(p.log).IsCheckpointDue(lived))
+		isTimed := (isRound && isWritten) || (asksLogs && owner.Inside(p.log).IsCheckpointDue(lived))
 		if isLarge || isRest || isTimed {
 			due = append(due, p)
 			s.noteCheckpoint(appended, isLarge, awaitsJournal(p.log))

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/quorum"
 	"github.com/oncelog/oncelog/internal/partition/wal"
@@ -123,16 +124,16 @@ func (a *applier) applyRun(ctx context.Context, body []byte) (err error) {
 
 // applyBatches appends committed batches to a partition.
 func (a *applier) applyBatches(ctx context.Context, p *partition, batches []byte) (fits bool, err error) {
-	if fits, err = own(p.log).Apply(ctx, batches); errors.Is(err, log.ErrNoSpace) { // an earlier entry may have freed some
+	if fits, err = owner.Inside(p.log).Apply(ctx, batches); errors.Is(err, log.ErrNoSpace) { // an earlier entry may have freed some
 		a.c.sweepApplied(ctx)
-		return own(p.log).Apply(ctx, batches)
+		return owner.Inside(p.log).Apply(ctx, batches)
 	}
 	return fits, err
 }
 
 // raiseStart applies a committed log start in memory, and leaves its files to the next sweep.
 func (a *applier) raiseStart(ctx context.Context, p *partition, start int64) (fits bool, err error) {
-	if fits, err = own(p.log).ApplyStart(ctx, start); err == nil {
+	if fits, err = owner.Inside(p.log).ApplyStart(ctx, start); err == nil {
 		a.starts.add(p)
 		a.c.tasks.sweep.Wake()
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/quorum"
@@ -428,11 +429,11 @@ func (t *target) appendBatches(ctx context.Context, i int, p *partition) error {
 			}
 			if !compacted && hasCompacted(t.buffer, planned.Start) {
 				compacted = true
-				if err := t.c.cleaner.ExpectCompacted(ctx, own(p.log).Cleaning(), planned.End); err != nil {
+				if err := t.c.cleaner.ExpectCompacted(ctx, owner.Inside(p.log).Cleaning(), planned.End); err != nil {
 					return err
 				}
 			}
-			if fits, err := own(p.log).Apply(ctx, t.buffer); !fits {
+			if fits, err := owner.Inside(p.log).Apply(ctx, t.buffer); !fits {
 				return quorum.ErrNotAsAppended
 			} else if err != nil {
 				return err
@@ -654,12 +655,12 @@ func checkIncoming(ctx context.Context, o log.Options) error {
 		return err
 	}
 	if _, err = l.Recover(context.WithoutCancel(ctx)); err == nil {
-		err = own(l).VerifyBatches(ctx, 0, func(int, int64) {})
+		err = owner.Inside(l).VerifyBatches(ctx, 0, func(int, int64) {})
 	}
 	if err != nil {
-		return errors.Join(err, own(l).Abandon())
+		return errors.Join(err, owner.Inside(l).Abandon())
 	}
-	_, err = own(l).Close(context.WithoutCancel(ctx))
+	_, err = owner.Inside(l).Close(context.WithoutCancel(ctx))
 	return err
 }
 

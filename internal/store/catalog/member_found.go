@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/leaderepoch"
 	"github.com/oncelog/oncelog/internal/store/datadir"
@@ -27,7 +28,7 @@ func (c *Catalog) EpochMax() (greatest int32) {
 		}
 	}
 	for _, p := range c.serving() {
-		greatest = max(greatest, own(p.log).Found().Greatest)
+		greatest = max(greatest, owner.Inside(p.log).Found().Greatest)
 	}
 	return greatest
 }
@@ -77,7 +78,7 @@ func (c *Catalog) CheckCopy(ctx context.Context, progress func(read, total int64
 	var errs errorList
 	for _, p := range list {
 		end := read + segmentBytes(p)
-		err := own(p.log).VerifyBatches(ctx, p.log.LocalStart(), func(bytes int, _ int64) {
+		err := owner.Inside(p.log).VerifyBatches(ctx, p.log.LocalStart(), func(bytes int, _ int64) {
 			read = min(read+int64(bytes), end)
 			progress(read, total)
 		})
@@ -117,7 +118,7 @@ func checkDeletedBatches(ctx context.Context, p *partition) error {
 	for next < start && ctx.Err() == nil {
 		from := next
 		next++ // Compaction may have left no batch.
-		err := own(p.log).IntactBatches(from, func(batches []byte) error {
+		err := owner.Inside(p.log).IntactBatches(from, func(batches []byte) error {
 			for b, err := batch.Parse(batches); err == nil; b, err = batch.Parse(batches) {
 				next = max(next, b.NextOffset())
 				batches = batches[len(b):]
@@ -146,7 +147,7 @@ func checkSegmentEnds(p *partition) error {
 		if s.Base <= first {
 			continue
 		}
-		_, err := own(p.log).Tier().Batch(s.Base - 1)
+		_, err := owner.Inside(p.log).Tier().Batch(s.Base - 1)
 		switch {
 		case errors.Is(err, log.ErrCorrupt):
 			return refuseDamage(p, err)
@@ -187,7 +188,7 @@ func (c *Catalog) checkHoles(table *tier.Table, p *partition) error {
 		return err
 	}
 	// The other nodes can copy the empty batches of a repair, but no damage.
-	if _, err := own(p.log).Tier().Batch(hole.Offset); errors.Is(err, log.ErrCorrupt) {
+	if _, err := owner.Inside(p.log).Tier().Batch(hole.Offset); errors.Is(err, log.ErrCorrupt) {
 		return fmt.Errorf("only the bucket has offset %d of %s, so no other node could copy the partition: "+
 			"run 'oncelog repair' with --tier first", hole.Offset, p.Partition)
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/logscan/inplace"
 	"github.com/oncelog/oncelog/internal/partition/quorum"
 	"github.com/oncelog/oncelog/internal/store/datadir"
@@ -153,7 +154,7 @@ func (t healing) patch(ctx context.Context, i int, p *partition) error {
 func (t healing) patchFiles(ctx context.Context, i int, p *partition) (inplace.Result, error) {
 	c := t.c
 	if p.log != nil {
-		defer own(p.log).BeginCopy().End()
+		defer owner.Inside(p.log).BeginCopy().End()
 	}
 	c.changeMu.Lock()
 	m, d := c.manifest.StoredPartition(p.Partition), loader{c: c}.dir()
@@ -192,7 +193,7 @@ func (t healing) fetchIntact(ctx context.Context, i int, offset int64) (_ []byte
 func (t healing) openPatched(ctx context.Context, p *partition, scannedWhole bool) error {
 	opened, err := t.loadPatched(p)
 	if err == nil {
-		err = own(opened.log).VerifyBatches(ctx, 0, func(int, int64) {})
+		err = owner.Inside(opened.log).VerifyBatches(ctx, 0, func(int, int64) {})
 	}
 	if err != nil {
 		if scannedWhole {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/quorum"
 	"github.com/oncelog/oncelog/log"
 )
@@ -21,7 +22,7 @@ func (m *Member) Portions(entries [][]byte, least int64) (portions []quorum.Port
 	var all []placed
 	newest := map[*log.Log]int{} // index in all
 	m.eachFrame(entries, func(l *log.Log, f quorum.Frame) {
-		segment, pos, isKnown := own(l).Foresee(f.Batches)
+		segment, pos, isKnown := owner.Inside(l).Foresee(f.Batches)
 		if !isKnown {
 			return
 		}
@@ -37,7 +38,7 @@ func (m *Member) Portions(entries [][]byte, least int64) (portions []quorum.Port
 	for _, p := range slices.DeleteFunc(all, func(p placed) bool { return p.Size < least }) {
 		if m.awaitsErasure(p) {
 			m.unplaced.add(p.log)
-		} else if own(p.log).PrepareStore(p.segment, &p.Portion) {
+		} else if owner.Inside(p.log).PrepareStore(p.segment, &p.Portion) {
 			portions = append(portions, m.counted(p.Portion))
 		}
 	}
@@ -87,7 +88,7 @@ func (m *Member) RollForPortions() {
 	logs := m.unplaced.take()
 	var due []*log.Log
 	for _, p := range m.c.all() {
-		if logs[p.log] && own(p.log).TakesAppendsBelow(p.log.Frontiers().LogStart) {
+		if logs[p.log] && owner.Inside(p.log).TakesAppendsBelow(p.log.Frontiers().LogStart) {
 			due = append(due, p.log)
 		}
 	}
@@ -132,7 +133,7 @@ func (m *Member) eachFrame(entries [][]byte, do func(*log.Log, quorum.Frame)) {
 // entry of the term, so that no entry of an earlier one can follow.
 func (m *Member) EraseReplaced(term int32) error {
 	for _, p := range m.c.serving() {
-		if err := own(p.log).EraseAhead(term); err != nil {
+		if err := owner.Inside(p.log).EraseAhead(term); err != nil {
 			return m.fail(err)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"iter"
 	"sync"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/quorum"
 	"github.com/oncelog/oncelog/internal/partition/wal"
@@ -173,7 +174,7 @@ func (s *Source) stream(produce func(write func([]byte) error) error) {
 
 // send writes the batches or the files of a partition.
 func (s *Source) send(p *partition, c *log.Copy, kind byte, from int64, write func([]byte) error) (err error) {
-	sender := own(p.log).Send(c)
+	sender := owner.Inside(p.log).Send(c)
 	if kind != askFiles {
 		err = sender.Batches(from, kind == askMissed, write)
 	} else {
@@ -227,7 +228,7 @@ func (s *Source) plan(ctx context.Context) (_ []byte, err error) {
 		}
 		p.Partitions = append(p.Partitions, plannedPartition{Topic: part.Topic, Index: part.Index, Cleaned: c.checkpoints.Cleaned(part.Partition), Damage: damage})
 		if damage != datadir.Behind {
-			s.copies[i] = own(part.log).BeginCopy()
+			s.copies[i] = owner.Inside(part.log).BeginCopy()
 			begun = append(begun, s.copies[i])
 		}
 	}
@@ -236,7 +237,7 @@ func (s *Source) plan(ctx context.Context) (_ []byte, err error) {
 	p.Last = m.Applied()
 	for i, copied := range s.copies {
 		if copied != nil {
-			f := own(s.list[i].log).Send(copied).Frontiers()
+			f := owner.Inside(s.list[i].log).Send(copied).Frontiers()
 			p.Partitions[i].Start, p.Partitions[i].End = f.LogStart, f.HighWatermark
 		}
 	}
@@ -247,7 +248,7 @@ func (s *Source) plan(ctx context.Context) (_ []byte, err error) {
 func (s *Source) sendIntact(p *partition, from int64, write func([]byte) error) error {
 	l, err := s.readable(p)
 	if err == nil {
-		err = own(l).IntactBatches(from, write)
+		err = owner.Inside(l).IntactBatches(from, write)
 	}
 	if err != nil && (isDamage(err) || errors.Is(err, log.ErrOffsetOutOfRange)) {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)

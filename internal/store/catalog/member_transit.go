@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -156,7 +157,7 @@ func (m *Member) pin(list ...*partition) {
 func (m *Member) pinLocked(list []*partition) {
 	for _, p := range list {
 		if p.log != nil {
-			m.transit.pins = append(m.transit.pins, own(p.log).BeginCopy())
+			m.transit.pins = append(m.transit.pins, owner.Inside(p.log).BeginCopy())
 		}
 	}
 }

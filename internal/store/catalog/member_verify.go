@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/topic"
@@ -40,7 +41,7 @@ func (m *Member) verify(ctx context.Context, list []*partition, at *reading, pau
 		if p.Partition == from.partition {
 			first = from.offset
 		}
-		err := own(p.log).VerifyBatches(ctx, first, func(bytes int, next int64) {
+		err := owner.Inside(p.log).VerifyBatches(ctx, first, func(bytes int, next int64) {
 			if passes {
 				*at = reading{p.Partition, next}
 			}

@@ -3,9 +3,9 @@ package catalog
 import (
 	"errors"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -37,7 +37,7 @@ func (c *Catalog) CheckpointWrites() int64 {
 }
 
 // FreeRemoved frees the blocks of removed segments now, so that it does not happen during a measurement.
-func (c *Catalog) FreeRemoved() { hook.FreeRemoved(c.workers) }
+func (c *Catalog) FreeRemoved() { owner.Inside(c.workers).FreeRemoved() }
 
 // JournalStats returns the counts of the commit journal, which are zero if it is not running. On a node of a cluster,
 // the portions that bypass the Raft log count as referred.

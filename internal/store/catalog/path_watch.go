@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/work"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -71,6 +72,6 @@ func (c *Catalog) failAll(cause error) {
 		return
 	}
 	for _, p := range c.serving() {
-		own(p.log).Fail(cause)
+		owner.Inside(p.log).Fail(cause)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"math"
 	"path/filepath"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/store/datadir"
@@ -68,7 +69,7 @@ func (c *Catalog) MayHaveID(id int64) bool { return c.usedIDs.MayHave(id) }
 // reportIDs adds the producer ids of the partition to used, also those that it gets later.
 func (p *partition) reportIDs(used *producerstate.UsedIDs) {
 	if l := cmp.Or(p.log, p.around); l != nil {
-		own(l).ReportIDs(used)
+		owner.Inside(l).ReportIDs(used)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/log"
 )
@@ -23,7 +24,7 @@ func (c *Catalog) forgetProducers() (changed []*partition) {
 	if limit.HasRefusals() {
 		left := 0
 		for _, p := range c.serving() {
-			left += own(p.log).ExpireRefusals()
+			left += owner.Inside(p.log).ExpireRefusals()
 		}
 		limit.SetRefusals(left)
 	}
@@ -37,7 +38,7 @@ func (c *Catalog) forgetProducers() (changed []*partition) {
 		more = idle > least
 		before := c.o.Log.Clock.SteadyAgo(idle)
 		for _, p := range partitions {
-			if own(p.log).ForgetProducers(idle, before) > 0 {
+			if owner.Inside(p.log).ForgetProducers(idle, before) > 0 {
 				changed = append(changed, p)
 			}
 		}
@@ -107,7 +108,7 @@ func (s *shutdown) shedProducers(list []*partition) {
 	}
 	for _, p := range list {
 		if p.serves() {
-			own(p.log).ShedProducers(hasEnded)
+			owner.Inside(p.log).ShedProducers(hasEnded)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 )
 
@@ -69,7 +70,7 @@ func (c *Catalog) reconfigureLocked(ctx context.Context, r *Reconfiguration) err
 	o.sizes.last.Store(&r.Sizes)
 	for _, p := range c.all() {
 		if i, found := c.manifest.Find(p.Topic); found && p.log != nil && p.log.Failed() == nil {
-			own(p.log).SetConfig(o.logConfig(p.Topic, c.manifest.Topics[i].Config))
+			owner.Inside(p.log).SetConfig(o.logConfig(p.Topic, c.manifest.Topics[i].Config))
 		}
 	}
 	c.o.sizes.last.Store(&r.Sizes)

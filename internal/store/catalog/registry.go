@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/basics/invariant"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
@@ -323,9 +324,9 @@ func (p *partition) serves() bool { return p.log != nil && p.log.Failed() == nil
 func (p *partition) abandon() error {
 	switch {
 	case p.log != nil:
-		return own(p.log).Abandon()
+		return owner.Inside(p.log).Abandon()
 	case p.around != nil:
-		return own(p.around).Abandon()
+		return owner.Inside(p.around).Abandon()
 	}
 	return nil
 }

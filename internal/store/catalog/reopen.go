@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/store/datadir"
@@ -67,7 +68,7 @@ func (c *Catalog) reopenLocked(ctx context.Context, tp topic.Partition) error {
 	}
 	if p.log != nil {
 		// An append that began before the failure can still be acknowledged. The new log must have it.
-		own(p.log).AwaitAppends()
+		owner.Inside(p.log).AwaitAppends()
 		if err := c.rescueFailed(ctx, tp); err != nil {
 			return err
 		}
@@ -80,7 +81,7 @@ func (c *Catalog) reopenLocked(ctx context.Context, tp topic.Partition) error {
 	visible := p.visible
 	if p.log != nil {
 		// Its appends had stopped: an error of closing the files means nothing new.
-		_ = own(p.log).Abandon()
+		_ = owner.Inside(p.log).Abandon()
 		final, visible = p.log.Metrics(), p.log.Frontiers().HighWatermark
 	}
 	m, ld := c.manifest.StoredPartition(tp), loader{c: c, recovery: recovery}
@@ -93,7 +94,7 @@ func (c *Catalog) reopenLocked(ctx context.Context, tp topic.Partition) error {
 	if err == nil && recovery != nil {
 		// Otherwise what the rescue file has would undo a later truncation.
 		if err = c.space.dropRescued(tp); err != nil {
-			err, l = errors.Join(err, own(l).Abandon()), nil
+			err, l = errors.Join(err, owner.Inside(l).Abandon()), nil
 		}
 	}
 	if err == nil {

@@ -9,10 +9,10 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/store/datadir"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -70,7 +70,7 @@ const metadataBytes = 512 << 10
 func newReserve(o *Options, logs *log.Workers) *reserve {
 	size := min(max(o.JournalBytes/2, reserveBytesMin), reserveBytesMax)
 	file := vfs.Reserved{FS: o.Log.FS, Path: filepath.Join(o.Dir, parkedReserveFile)}
-	fsys := hook.DeferFreeing(logs, o.Log.FS) // It lies below withReserve, so that no step of freeing waits for space.
+	fsys := owner.Inside(logs).DeferFreeing(o.Log.FS) // It lies below withReserve, so that no step of freeing waits for space.
 	r := &reserve{fs: fsys, dir: o.Dir, file: file, usual: size, size: size, room: logs.Room(), logs: logs, isParked: true,
 		ofNode: o.Node.Member}
 	r.setHeld(0)
@@ -136,14 +136,14 @@ func (r *reserve) withReserve() vfs.FS {
 // withoutReserve returns the file system for one operation that may not use the reserve. If it finds no
 // space, the logs give back what they have allocated in advance.
 func (r *reserve) withoutReserve() vfs.FS {
-	relief := hook.Relief(r.logs)
+	relief := owner.Inside(r.logs).Relief()
 	return &vfs.Retry{FS: r.fs, Writes: true, Relieve: func(err error) bool { return vfs.IsFull(err) && relief() }}
 }
 
 // GiveUp implements log.Keeper. It gives up what the logs have allocated in advance, then half of the
 // reserve, and then the rest.
 func (r *reserve) GiveUp() bool {
-	if hook.GiveBack(r.logs) {
+	if owner.Inside(r.logs).GiveBack() {
 		return true
 	}
 	r.mu.Lock()
@@ -155,7 +155,7 @@ func (r *reserve) GiveUp() bool {
 // GiveHalf gives up all but half. It is for the journal, whose checkpoints may take more space
 // than they free.
 func (r *reserve) GiveHalf() bool {
-	if hook.GiveBack(r.logs) {
+	if owner.Inside(r.logs).GiveBack() {
 		return true
 	}
 	r.mu.Lock()
@@ -219,7 +219,7 @@ func (r *reserve) Regain() {
 func (r *reserve) roomForMore() error {
 	free, _ := vfs.Space(r.fs, r.dir)
 	if r.room.IsShort() || (free >= 0 && free < segment.SpareBytes) { // Opening a log is not repeated.
-		hook.GiveBack(r.logs)
+		owner.Inside(r.logs).GiveBack()
 	}
 	if r.room.IsShort() {
 		r.Regain()
@@ -339,7 +339,7 @@ func (r *reserve) park() error {
 	// Giving space back truncates segments before they are synced. On a failing disk, XFS would then keep the error of
 	// their write-back for the first sync of the next start, which would refuse the partitions.
 	if r.room.IsShort() {
-		hook.GiveBack(r.logs)
+		owner.Inside(r.logs).GiveBack()
 		r.Regain()
 	}
 	r.mu.Lock()
@@ -425,4 +425,4 @@ func (m *Member) LacksSpace() bool { return m.c.workers.Room().IsShort() }
 func (m *Member) IsFull() bool { return m.LacksSpace() || m.c.neededBytes() > 0 }
 
 // GiveBackSpace frees the space that the logs have allocated in advance.
-func (m *Member) GiveBackSpace() { hook.GiveBack(m.c.workers) }
+func (m *Member) GiveBackSpace() { owner.Inside(m.c.workers).GiveBack() }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/leaderepoch"
 	"github.com/oncelog/oncelog/internal/partition/topic"
@@ -134,9 +135,9 @@ func (r *Restoration) closeCleanly(ctx context.Context, d *datadir.Dir, p Bounds
 		_, err = l.Recover(ctx)
 	}
 	if err == nil {
-		_, err = own(l).Close(ctx)
+		_, err = owner.Inside(l).Close(ctx)
 	}
-	return errors.Join(err, own(l).Abandon(), r.FS.SyncDir(dir))
+	return errors.Join(err, owner.Inside(l).Abandon(), r.FS.SyncDir(dir))
 }
 
 // Producers of the original may still run, with ids that it gave out after the cut. So may those of

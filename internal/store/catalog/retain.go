@@ -9,7 +9,6 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/topic"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -28,7 +27,7 @@ func logsOf(list []*partition) []*log.Log {
 // an error or nil for each. If ctx ends first, the deletions may continue in the background.
 func (c *Catalog) DeleteRecords(ctx context.Context, logs []*log.Log, offsets []int64) []error {
 	var errs []error
-	run := func() error { errs = hook.DeleteAll(ctx, logs, offsets, c.o.each); return nil }
+	run := func() error { errs = anyLog.DeleteAll(ctx, logs, offsets, c.o.each); return nil }
 	if c.o.Manual {
 		_ = run()
 	} else if done, err := wait.Run(ctx, run); !done {
@@ -48,9 +47,9 @@ func (c *Catalog) retain(ctx context.Context) {
 	list := c.serving()
 	var errs []error
 	if c.member.follows() {
-		errs = hook.SweepAll(ctx, logsOf(list), false, c.o.each)
+		errs = anyLog.SweepAll(ctx, logsOf(list), false, c.o.each)
 	} else {
-		errs = hook.RetainAll(ctx, logsOf(list), c.o.each)
+		errs = anyLog.RetainAll(ctx, logsOf(list), c.o.each)
 	}
 	if ctx.Err() != nil { // The next run does the rest, and meets a lasting fault again.
 		return
@@ -73,7 +72,7 @@ func (c *Catalog) sweepApplied(ctx context.Context) {
 		m.applier.starts.sweepMu.Lock()
 		defer m.applier.starts.sweepMu.Unlock()
 		list := m.applier.starts.take()
-		c.reportRetention(list, hook.SweepAll(ctx, logsOf(list), false, c.o.each))
+		c.reportRetention(list, anyLog.SweepAll(ctx, logsOf(list), false, c.o.each))
 	}
 }
 

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/cleaner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/datadir"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/store/kraft"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -147,9 +147,9 @@ func (s *startup) prepareWriting() (err error) {
 		c.workers = log.ManualWorkers()
 	} else {
 		c.workers = log.NewWorkers(workers)
-		hook.Throttle(c.workers, c.o.CheckpointBytes, backlogLimit())
+		owner.Inside(c.workers).Throttle(c.o.CheckpointBytes, backlogLimit())
 	}
-	hook.OnRemoval(c.workers, c.eraser.request)
+	owner.Inside(c.workers).OnRemoval(c.eraser.request)
 	c.deferred = &deferredSyncs{store: c, room: c.workers.Room(), background: c.background}
 	c.reserve = newReserve(&c.o, c.workers)
 	c.workers.Room().Keep(c.reserve)

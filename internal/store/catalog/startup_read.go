@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/text"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/layout"
@@ -265,7 +266,7 @@ func (s *startup) load(m datadir.StoredPartition) (*partition, error) {
 		switch {
 		case p.err == nil && c.o.ReadOnly && try < datadir.LiveTries && p.log.LocalStart() > p.log.Frontiers().LogStart &&
 			s.changedMeanwhile(m.Partition, log.ErrCorrupt):
-			if p.err = own(p.log).Abandon(); p.err != nil { // retention moved the log start during the load
+			if p.err = owner.Inside(p.log).Abandon(); p.err != nil { // retention moved the log start during the load
 				return nil, p.err
 			}
 			continue
@@ -381,7 +382,7 @@ func (s *startup) sameFiles(m *datadir.Manifest) error {
 func (s *startup) compactedBeyond() error {
 	c := s.c
 	for _, p := range c.all() {
-		if p.log == nil || !own(p.log).CompactedBeyondEnd() {
+		if p.log == nil || !owner.Inside(p.log).CompactedBeyondEnd() {
 			continue
 		}
 		if now, _ := datadir.ReadCheckpoints(c.fs, c.dir); now.Get(p.Partition).RecoveryPoint > c.checkpoints.Get(p.Partition).RecoveryPoint {

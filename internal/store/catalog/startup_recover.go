@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/work"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/leaderepoch"
@@ -89,7 +90,7 @@ func (s *startup) recover() error {
 		return err
 	}
 	c.reserve.Regain()
-	c.deferred.catchUp(func(l *log.Log) bool { return !own(l).Behind() })
+	c.deferred.catchUp(func(l *log.Log) bool { return !owner.Inside(l).Behind() })
 	c.deferred.update()
 	c.tasks.mayBeOverdue = len(s.members) > 0 && c.o.RetentionInterval <= work.OverdueIntervalMax
 	err := errors.Join(c.boot.update(c.manifest), c.member.start())
@@ -190,7 +191,7 @@ func (s *startup) recoverAll() error {
 				return err
 			}
 			// This partition stays as after a crash during its recovery; the others serve.
-			err = errors.Join(datadir.Unusable(p.Partition, err), own(p.log).Abandon())
+			err = errors.Join(datadir.Unusable(p.Partition, err), owner.Inside(p.log).Abandon())
 			c.place(&partition{Partition: p.Partition, err: err})
 			return nil
 		}
@@ -214,8 +215,8 @@ func (s *startup) deferSyncs(list []*partition) {
 	goesOn := s.served && same && !c.o.Log.Replicated
 	for _, p := range list {
 		if p.log != nil {
-			own(p.log).Defer(s.served, same)
-			goesOn = goesOn && !own(p.log).Found().Cut
+			owner.Inside(p.log).Defer(s.served, same)
+			goesOn = goesOn && !owner.Inside(p.log).Found().Cut
 		}
 	}
 	if goesOn && c.backing != nil {
@@ -242,7 +243,7 @@ func (s *startup) needsSpaceToReplay() bool {
 func (s *startup) prepareAll(list []*partition) {
 	_ = inParallel(len(list), s.c.o.Parallelism, func(i int) error {
 		if p := list[i]; p.log != nil {
-			_ = own(p.log).Prepare() // Recover returns the error.
+			_ = owner.Inside(p.log).Prepare() // Recover returns the error.
 		}
 		return nil
 	})
@@ -257,7 +258,7 @@ func (s *startup) shedder() func() bool {
 		step *= 2
 		for _, p := range list {
 			if p.log != nil {
-				_ = own(p.log).Shed() // Files that stay only take up space, and Recover meets a lasting fault too.
+				_ = owner.Inside(p.log).Shed() // Files that stay only take up space, and Recover meets a lasting fault too.
 			}
 		}
 		return len(list) > 0

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/work"
 	"github.com/oncelog/oncelog/internal/partition/quorum"
 	"github.com/oncelog/oncelog/internal/partition/topic"
@@ -97,7 +98,7 @@ func (c *Catalog) IsPruningOverdue() bool {
 // isOverdue reports whether work may be overdue, and this run has appended records to one of the chosen partitions.
 func (c *Catalog) isOverdue(chosen func(*partition) bool) bool {
 	return c.tasks.mayBeOverdue && slices.ContainsFunc(c.inOrder(), func(p *partition) bool {
-		return p.log != nil && own(p.log).HasNewRecords() && chosen(p)
+		return p.log != nil && owner.Inside(p.log).HasNewRecords() && chosen(p)
 	})
 }
 
@@ -121,7 +122,7 @@ func (c *Catalog) Finish(ctx context.Context, steps []work.Step) {
 
 // finishRetention is the step of Finish that applies retention. A store that keeps all records has none left.
 func (c *Catalog) finishRetention(ctx context.Context) (isDone bool) {
-	hasRetention := func(p *partition) bool { return own(p.log).HasRetention() }
+	hasRetention := func(p *partition) bool { return owner.Inside(p.log).HasRetention() }
 	return c.tasks.retention.Finish(ctx) || !slices.ContainsFunc(c.serving(), hasRetention)
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/log"
@@ -51,7 +52,7 @@ func (u uploaded) check(p *partition) *partition {
 		if !errors.Is(err, tier.ErrShortLog) && !errors.Is(err, tier.ErrOtherRecords) {
 			return p // tiered storage repeats a check that has failed, and reports the error
 		}
-		err = errors.Join(fmt.Errorf("%s: %w", p.Partition, err), own(p.log).Abandon())
+		err = errors.Join(fmt.Errorf("%s: %w", p.Partition, err), owner.Inside(p.log).Abandon())
 		c := u.c
 		t := c.entry(p.Topic)
 		next.log = nil
@@ -62,9 +63,9 @@ func (u uploaded) check(p *partition) *partition {
 	}
 	err := u.table.Check(next.around)
 	if errors.Is(err, tier.ErrOtherRecords) {
-		next.around, next.err = nil, errors.Join(next.err, own(next.around).Abandon())
+		next.around, next.err = nil, errors.Join(next.err, owner.Inside(next.around).Abandon())
 	} else if x, e := u.table.Extent(tier.KeyOf(next.around)); e == nil {
-		own(next.around).Tier().Extend(x.End, err)
+		owner.Inside(next.around).Tier().Extend(x.End, err)
 	}
 	return &next
 }
@@ -73,6 +74,6 @@ func (u uploaded) check(p *partition) *partition {
 // An old or rebuilt manifest does not show that the topic is tiered.
 func (u uploaded) noteUploads(l *log.Log) {
 	if x, _ := u.table.Extent(tier.KeyOf(l)); x.Segments > 0 { // tiered storage reports the error of the table
-		own(l).Tier().NoteUploads()
+		owner.Inside(l).Tier().NoteUploads()
 	}
 }

@@ -6,9 +6,9 @@ import (
 	"math"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/grouprecord"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
@@ -119,7 +119,7 @@ func (s *Store) publish(ctx context.Context, group string, commits []Commit, hea
 	if shares { // Kafka could not load a group of both kinds
 		return nothing, fmt.Errorf("%w: %q is a share group, which has no committed offsets; choose another name", ErrInvalidGroup, group)
 	}
-	if least, most := batchBytesLeast(group, commits), hook.LiveConfig(l).BatchBytesMax; least > most { // before it takes the memory
+	if least, most := batchBytesLeast(group, commits), owner.Inside(l).LiveConfig().BatchBytesMax; least > most { // before it takes the memory
 		return nothing, fmt.Errorf("%w: the offsets take %d bytes or more, and a batch of %s may have %d; commit fewer at once",
 			batch.ErrTooLarge, least, topic.ConsumerOffsets, most)
 	}
@@ -188,7 +188,7 @@ func (s *Store) checkExist(commits []Commit) error {
 // append appends a batch. The caller holds the turn.
 func (p *partition) append(ctx context.Context, l *log.Log, b batch.Batch, o log.AppendOptions) (Published, error) {
 	o.Origin, o.NoWait = log.OriginCoordinator, true
-	a, err := hook.Log(l).Append(ctx, b, o)
+	a, err := owner.Inside(l).Append(ctx, b, o)
 	if err != nil {
 		return Published{Partition: p.Partition, End: unknown}, err
 	}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -77,6 +77,6 @@ func Trim(ctx context.Context, l *log.Log, until int64) error {
 	if err := l.Await(ctx, l.Frontiers().LogEnd, log.DurabilityFsync); err != nil {
 		return err
 	}
-	_, err := hook.Log(l).DeleteSuperseded(ctx, until)
+	_, err := owner.Inside(l).DeleteSuperseded(ctx, until)
 	return err
 }

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/basics/invariant"
-	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -162,7 +162,7 @@ func readToOneInstant(ctx context.Context, views []*View) (bool, error) {
 			logs = append(logs, t.partitions[i].log())
 		}
 	}
-	ends := hook.EndsAtOneInstant(make([]int64, 0, 8), logs)
+	ends := owner.Inside((*log.Log)(nil)).EndsAtOneInstant(make([]int64, 0, 8), logs)
 	for _, v := range views {
 		t := v.table
 		rewinds := t.rewinds

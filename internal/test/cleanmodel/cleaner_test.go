@@ -61,7 +61,7 @@ func compareWithKafka(t *testing.T, dir string, kafka *Recorded, first int) {
 		must(t, s.CreateTopic(ctx, changelog.Topic, config))
 	}
 	must(t, s.AlterTopic(ctx, changelog.Topic, config))
-	l, err := s.HeldLog(owner.Store(), changelog)
+	l, err := owner.Inside(s).Log(changelog)
 	must(t, err)
 	for _, b := range kafka.Written {
 		if b.BaseOffset >= l.Frontiers().LogEnd {

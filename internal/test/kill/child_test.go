@@ -21,7 +21,6 @@ import (
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
-	"github.com/oncelog/oncelog/log"
 )
 
 // childEnv is the environment variable that selects the work of a child.
@@ -188,7 +187,7 @@ func (c *child) run(ctx context.Context) error {
 		return err
 	}
 	for _, at := range places {
-		if l, err := c.store.HeldLog(owner.Store(), at.TopicPartition); err == nil && log.Hold(l, owner.Store()).Behind() {
+		if l, err := owner.Inside(c.store).Log(at.TopicPartition); err == nil && owner.Inside(l).Behind() {
 			fmt.Println(saysBehind)
 			break
 		}

@@ -59,12 +59,12 @@ func (h *holder) freeze(tp oncelog.TopicPartition) {
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	log.Hold(l, owner.Store()).Freeze(context.Background())
+	owner.Inside(l).Freeze(context.Background())
 	h.held = append(h.held, l)
 }
 
 func (h *holder) release() {
 	for _, l := range h.held {
-		log.Hold(l, owner.Store()).Thaw()
+		owner.Inside(l).Thaw()
 	}
 }

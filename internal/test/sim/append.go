@@ -2,8 +2,8 @@ package sim
 
 import (
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/wal"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/log"
 )
@@ -69,7 +69,7 @@ func (p *partition) mayLack(l *log.Log, first, last int64) bool {
 
 // appendByAnyCall does the same as Log.Append, by the call that rig.CallFor chooses.
 func appendByAnyCall(l *log.Log, b batch.Batch, o log.AppendOptions) (a log.Appended, err error) {
-	held := hook.Log(l)
+	held := owner.Inside(l)
 	switch call, d := rig.CallFor(b); call {
 	case rig.CallAppendDraft:
 		err = held.AppendDraft(ctx, &a, d, &o)

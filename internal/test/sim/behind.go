@@ -5,7 +5,7 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -24,7 +24,7 @@ func (h *history) isBehind(p *partition) bool {
 func (h *history) syncsBehind() bool {
 	return path.Ext(h.disk.syncing) == ".log" && slices.ContainsFunc(h.partitions(), func(p *partition) bool {
 		l, err := h.sys.partition(p.tp)
-		return err == nil && (l.Postponed() || hook.Log(l).Unsettled())
+		return err == nil && (l.Postponed() || owner.Inside(l).Unsettled())
 	})
 }
 

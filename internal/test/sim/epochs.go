@@ -3,8 +3,8 @@ package sim
 import (
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -47,7 +47,7 @@ func (h *history) checkNewEpoch(p *partition, l *log.Log, again bool) {
 
 // storedEpochs returns the epochs of a log without one that awaits its first batch.
 func storedEpochs(l *log.Log) []checkpoint.EpochEntry {
-	return hook.Log(l).StoredEpochs()
+	return owner.Inside(l).StoredEpochs()
 }
 
 // assign adds an epoch, and removes those that contradict it.

@@ -266,7 +266,7 @@ func TestView_OutlivesItsSegment(t *testing.T) {
 	sample.Slow(t)
 	for name, end := range map[string]func(*mappedBed) error{
 		"retention": func(b *mappedBed) error {
-			l, err := b.store.HeldLog(owner.Store(), partition(0))
+			l, err := owner.Inside(b.store).Log(partition(0))
 			b.must(err)
 			b.must(l.Roll())
 			_, err = l.DeleteRecords(b.Context(), mappedRecords)
@@ -421,7 +421,7 @@ func TestScan_SegmentsAreReplaced(t *testing.T) {
 			_, err = b.store.Append(ctx, tp, one, oncelog.AppendOptions{})
 			b.must(err)
 		}
-		l, err := b.store.HeldLog(owner.Store(), tp)
+		l, err := owner.Inside(b.store).Log(tp)
 		b.must(err)
 		b.must(errors.Join(l.Roll(), b.store.Sync(ctx)))
 		r, err := b.store.NewReader(oncelog.ReaderOptions{Topic: tp.Topic})

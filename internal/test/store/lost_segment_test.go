@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/wal"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -39,7 +39,7 @@ func newUnsyncedLog(t *testing.T, o oncelog.Options, c oncelog.TopicConfig, sync
 	s = u.open(u.mem)
 	appendKeyed(t, s, u.synced, 12, true)
 	l := must(s.Partition(tp))
-	check(hook.Log(l).Unseat()) // This writes the buffer to the segments, without a sync.
+	check(owner.Inside(l).Unseat()) // This writes the buffer to the segments, without a sync.
 	for info := range l.Segments() {
 		if info.Base >= u.synced {
 			u.segments = append(u.segments, info.Base)

@@ -12,7 +12,6 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -33,13 +32,13 @@ func unknownOutcome(t *testing.T) (s *oncelog.Store, p *oncelog.Producer, tx *on
 	if err != nil {
 		t.Fatal(err)
 	}
-	log.Hold(l, owner.Store()).Freeze(context.Background())
+	owner.Inside(l).Freeze(context.Background())
 	short, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	if err := tx.Commit(short); !errors.Is(err, oncelog.ErrOutcomeUnknown) || oncelog.ClassOf(err) != oncelog.ClassUnknown {
 		t.Fatalf("commit: %v, %v", err, oncelog.ClassOf(err))
 	}
-	return s, p, tx, log.Hold(l, owner.Store()).Thaw
+	return s, p, tx, owner.Inside(l).Thaw
 }
 
 // TestOutcomeUnknown checks that a decided commit is completed even if its caller gave up, and
@@ -155,13 +154,13 @@ func TestAbort_Again(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		log.Hold(l, owner.Store()).Freeze(context.Background())
+		owner.Inside(l).Freeze(context.Background())
 		short, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if err := tx.Abort(short); !errors.Is(err, oncelog.ErrOutcomeUnknown) {
 			t.Errorf("abort: %v", err)
 		}
-		log.Hold(l, owner.Store()).Thaw()
+		owner.Inside(l).Thaw()
 		time.Sleep(time.Minute)
 		if err := tx.Abort(t.Context()); err != nil {
 			t.Errorf("abort again: %v", err)

@@ -12,7 +12,6 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
-	"github.com/oncelog/oncelog/log"
 )
 
 // TestEventStalled makes an append wait for a frozen log for a minute.
@@ -36,7 +35,7 @@ func TestEventStalled(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		log.Hold(l, owner.Store()).Freeze(context.Background())
+		owner.Inside(l).Freeze(context.Background())
 		ended := make(chan error, 1)
 		go func() {
 			_, err := store.Append(ctx, tp, recordsOf(batch.Plain, "x"), oncelog.AppendOptions{})
@@ -46,7 +45,7 @@ func TestEventStalled(t *testing.T) {
 		if m := store.Metrics(); m.Stalled != 1 || m.Stalls != 1 {
 			t.Errorf("%d operations are stalled, %d times it began", m.Stalled, m.Stalls)
 		}
-		log.Hold(l, owner.Store()).Thaw()
+		owner.Inside(l).Thaw()
 		if err := <-ended; err != nil {
 			t.Error(err)
 		}

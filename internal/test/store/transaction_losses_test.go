@@ -33,7 +33,7 @@ func (m *powered) wantCommitted(want int64) {
 
 func (m *powered) wantNoneOngoing(name string) {
 	m.t.Helper()
-	if open := must(m.HeldLog(owner.Store(), oncelog.TopicPartition{Topic: name})).Ongoing(); len(open) > 0 {
+	if open := must(owner.Inside(m.Store).Log(oncelog.TopicPartition{Topic: name})).Ongoing(); len(open) > 0 {
 		m.t.Errorf("ongoing in %s are %+v", name, open)
 	}
 }
@@ -144,7 +144,7 @@ func TestReopen_LostRecords(t *testing.T) {
 		fsys.SetPlan(faultfs.Plan{Faults: []faultfs.Fault{{
 			Kinds: []faultfs.Kind{faultfs.Sync}, Match: func(op faultfs.Op) bool { return strings.Contains(op.Name, "/"+tp.String()) },
 		}}})
-		if err := must(m.HeldLog(owner.Store(), tp)).Sync(t.Context()); err == nil {
+		if err := must(owner.Inside(m.Store).Log(tp)).Sync(t.Context()); err == nil {
 			t.Fatal("the sync did not fail")
 		}
 		fsys.SetPlan(faultfs.Plan{})

@@ -60,7 +60,7 @@ func (m *powered) losePower(synced ...string) *powered {
 
 func (m *powered) sync(topics ...string) {
 	for _, name := range topics {
-		check(must(m.HeldLog(owner.Store(), oncelog.TopicPartition{Topic: name})).Sync(m.t.Context()))
+		check(must(owner.Inside(m.Store).Log(oncelog.TopicPartition{Topic: name})).Sync(m.t.Context()))
 	}
 }
 
@@ -266,7 +266,7 @@ func TestPowerLoss_PreparedForAnother(t *testing.T) {
 		m.begin(p, "never committed")
 		m.o.Durability, m.o.Transactions = 0, oncelog.TransactionOptions{ReadOnly: true, CompleteDecided: true}
 		m = m.losePower("b")
-		if open := must(m.HeldLog(owner.Store(), oncelog.TopicPartition{Topic: "b"})).Ongoing(); len(open) > 0 {
+		if open := must(owner.Inside(m.Store).Log(oncelog.TopicPartition{Topic: "b"})).Ongoing(); len(open) > 0 {
 			t.Errorf("ongoing are %+v", open)
 		}
 	})

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -58,7 +58,7 @@ func TestWrite_ErasureWaitsForAPoint(t *testing.T) {
 	s.fill(orders, 4<<10, 512)
 	l, err := s.Partition(orders)
 	must(t, err)
-	point := hook.Log(l).BeginCopy()
+	point := owner.Inside(l).BeginCopy()
 	_, err = l.DeleteRecords(ctx, -1)
 	must(t, err)
 	s.Work(ctx)

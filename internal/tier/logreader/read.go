@@ -11,8 +11,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/store/consumerview"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/fetcher"
 	"github.com/oncelog/oncelog/internal/tier/object"
@@ -57,7 +57,7 @@ func (r *Reader) Read(l *log.Log, offset int64, o log.ReadOptions) (*log.Fetched
 func (r *Reader) TryRead(l *log.Log, offset int64, o log.ReadOptions, hold *fetcher.Hold) (*log.Fetched, Download, error) {
 	f, err := l.Read(offset, o)
 	if err == nil {
-		if hook.Log(l).Tier().IsFiller(f) {
+		if owner.Inside(l).Tier().IsFiller(f) {
 			return r.readFilled(l, f, offset, o, hold)
 		}
 		return f, nil, nil
@@ -143,14 +143,14 @@ func (r *Reader) readRemote(l *log.Log, absent *log.RemoteError, o log.ReadOptio
 	}
 	if !q.NoOversize || q.BytesMax > 1 { // otherwise the response is full, and a download would be wasted
 		err = r.fetcher.Read(q, func(b fetcher.Batches) (err error) {
-			f, err = hook.Log(l).Tier().Remote(at, offset, b.Next, b.Bytes, b.Next < info.Next, b.Aborted, o)
+			f, err = owner.Inside(l).Tier().Remote(at, offset, b.Next, b.Bytes, b.Next < info.Next, b.Aborted, o)
 			return err
 		})
 		if pending, err = outcomeOf(err, absent); pending == nil {
 			return f, nil, err
 		}
 	}
-	f, err = hook.Log(l).Tier().Remote(at, offset, offset, nil, false, nil, o)
+	f, err = owner.Inside(l).Tier().Remote(at, offset, offset, nil, false, nil, o)
 	return f, pending, err
 }
 

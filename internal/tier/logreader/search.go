@@ -2,8 +2,8 @@ package logreader
 
 import (
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/store/consumerview"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/tier/fetcher"
 	"github.com/oncelog/oncelog/log"
 )
@@ -26,7 +26,7 @@ func (r *Reader) Search(l *log.Log, q Query) (log.TimeOffset, error) {
 
 // TrySearch searches the bucket and the local segments of a log, and does not wait for the bucket.
 func (r *Reader) TrySearch(l *log.Log, q Query) (log.TimeOffset, Download, error) {
-	if err := hook.Log(l).CheckIsolation(q.Isolation); err != nil {
+	if err := owner.Inside(l).CheckIsolation(q.Isolation); err != nil {
 		return noRecord, nil, err
 	}
 	for {
@@ -61,9 +61,9 @@ func (r *Reader) searchRange(l *log.Log, g fetcher.Range, q Query, bound int64) 
 		if old, err := r.fetcher.First(g, q.Timestamp); old.Offset >= 0 || err != nil {
 			return log.TimeOffset(old), err
 		}
-		return hook.Log(l).Tier().LocalOffsetForTime(q.Timestamp, bound, q.DecompressedMax)
+		return owner.Inside(l).Tier().LocalOffsetForTime(q.Timestamp, bound, q.DecompressedMax)
 	}
-	found, err := hook.Log(l).Tier().LocalMaxTimestamp(bound, q.DecompressedMax)
+	found, err := owner.Inside(l).Tier().LocalMaxTimestamp(bound, q.DecompressedMax)
 	if err != nil {
 		return noRecord, err
 	}
@@ -81,7 +81,7 @@ func (r *Reader) searchRange(l *log.Log, g fetcher.Range, q Query, bound int64) 
 // right result. They do where a repair has put empty batches in the place of uploaded ones.
 func (r *Reader) searchFilled(l *log.Log, g fetcher.Range, q Query, found log.TimeOffset, bound int64) (log.TimeOffset, error) {
 	filled := func(offset int64) bool {
-		b, err := hook.Log(l).Tier().Batch(offset)
+		b, err := owner.Inside(l).Tier().Batch(offset)
 		return err == nil && b.Empty
 	}
 	local, until, ms := g.To, found.Offset, q.Timestamp

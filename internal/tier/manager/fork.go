@@ -83,7 +83,7 @@ func (m *Manager) withNewestPoint(ctx context.Context, history tier.ID, reason e
 }
 
 // leave forks unless the store has left a history already. Its claim there stays, and keeps what the points need.
-func (o *owner) leave(ctx context.Context, history tier.ID, reason error) error {
+func (o *claimant) leave(ctx context.Context, history tier.ID, reason error) error {
 	if err := o.mu.Lock(ctx); err != nil {
 		return err
 	}

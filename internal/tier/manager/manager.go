@@ -14,7 +14,7 @@
 // kind. Only the check and the removal run on followers. No task holds a lock of the store during a request.
 //
 // Uploads use up to three more goroutines, and slow releases up to eight. The locks are taken in this order, before
-// all locks of the store: that of a task, owner.mu, recorder.mu. Only the first two are held during a request.
+// all locks of the store: that of a task, claimant.mu, recorder.mu. Only the first two are held during a request.
 package manager
 
 import (
@@ -65,7 +65,7 @@ type Manager struct {
 	// Set by New.
 	o       Options
 	bucket  bucket.Bucket // nil if there is none
-	owner   owner
+	owner   claimant
 	state   recorder
 	sweeper sweeper
 	tasks   []*task

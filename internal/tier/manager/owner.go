@@ -18,8 +18,8 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// owner keeps the claim of the store in the bucket. It is safe for concurrent use.
-type owner struct {
+// claimant keeps the claim of the store in the bucket. It is safe for concurrent use.
+type claimant struct {
 	m *Manager
 
 	last   atomic.Pointer[tier.Claim] // the last claim that it has put, which the bucket must show; nil: none
@@ -31,7 +31,7 @@ type owner struct {
 	mine atomic.Pointer[[]tier.ID]
 }
 
-func (o *owner) tokens() []tier.ID { return *cmp.Or(o.mine.Load(), new([]tier.ID)) }
+func (o *claimant) tokens() []tier.ID { return *cmp.Or(o.mine.Load(), new([]tier.ID)) }
 
 // lastOf returns the last of some tokens, or 0.
 func lastOf(tokens []tier.ID) tier.ID {
@@ -41,10 +41,10 @@ func lastOf(tokens []tier.ID) tier.ID {
 	return tokens[len(tokens)-1]
 }
 
-func (o *owner) isMine(token tier.ID) bool { return slices.Contains(o.tokens(), token) }
+func (o *claimant) isMine(token tier.ID) bool { return slices.Contains(o.tokens(), token) }
 
 // session returns the access to the bucket, and claims the prefix first if that is necessary.
-func (o *owner) session(ctx context.Context) (tier.Session, error) {
+func (o *claimant) session(ctx context.Context) (tier.Session, error) {
 	c := o.valid.Load()
 	if c == nil {
 		if err := o.mu.Lock(ctx); err != nil {
@@ -62,7 +62,7 @@ func (o *owner) session(ctx context.Context) (tier.Session, error) {
 }
 
 // renewed does the same as session, but always checks the bucket and brings the claim up to date first.
-func (o *owner) renewed(ctx context.Context) (tier.Session, error) {
+func (o *claimant) renewed(ctx context.Context) (tier.Session, error) {
 	c, err := o.update(ctx, false)
 	if c == nil {
 		return tier.Session{}, err
@@ -70,7 +70,7 @@ func (o *owner) renewed(ctx context.Context) (tier.Session, error) {
 	return o.sessionOf(c), nil // the task of the claim reports an old one that cannot be deleted
 }
 
-func (o *owner) sessionOf(c *tier.Claim) tier.Session {
+func (o *claimant) sessionOf(c *tier.Claim) tier.Session {
 	s := tier.Session{Identity: c.Identity, Bucket: o.m.bucket}
 	s.Fence = func(ctx context.Context) error { return o.fence(ctx, c, true) }
 	s.Stamp = func(ctx context.Context) (tier.Claim, error) { return o.stamp(ctx, c.History) }
@@ -80,7 +80,7 @@ func (o *owner) sessionOf(c *tier.Claim) tier.Session {
 }
 
 // stamp implements tier.Session.Stamp for a history.
-func (o *owner) stamp(ctx context.Context, history tier.ID) (tier.Claim, error) {
+func (o *claimant) stamp(ctx context.Context, history tier.ID) (tier.Claim, error) {
 	c, err := o.update(ctx, true)
 	_, unrecorded := errors.AsType[storeError](err)
 	switch {
@@ -98,7 +98,7 @@ var errClaimLost = errors.New("the claim of this store in the bucket has changed
 
 // fence implements tier.Session.Fence for the session of a claim. Without confirm it shows only that no
 // later leader has claimed the bucket yet.
-func (o *owner) fence(ctx context.Context, c *tier.Claim, confirm bool) error {
+func (o *claimant) fence(ctx context.Context, c *tier.Claim, confirm bool) error {
 	claims, err := o.claims(ctx)
 	if err != nil {
 		return err
@@ -129,12 +129,12 @@ func ofHistory(claims []tier.Claim, history tier.ID) []tier.Claim {
 }
 
 // renew is the task that claims the prefix, and then keeps the claim current.
-func (o *owner) renew(ctx context.Context, _ bool) error {
+func (o *claimant) renew(ctx context.Context, _ bool) error {
 	_, err := o.update(ctx, false)
 	return err
 }
 
-func (o *owner) update(ctx context.Context, stamp bool) (*tier.Claim, error) {
+func (o *claimant) update(ctx context.Context, stamp bool) (*tier.Claim, error) {
 	if err := o.mu.Lock(ctx); err != nil {
 		return nil, err
 	}
@@ -143,7 +143,7 @@ func (o *owner) update(ctx context.Context, stamp bool) (*tier.Claim, error) {
 }
 
 // renewLocked checks the bucket, and brings the claim up to date. With stamp the claim gets a new token.
-func (o *owner) renewLocked(ctx context.Context, stamp bool) (*tier.Claim, error) {
+func (o *claimant) renewLocked(ctx context.Context, stamp bool) (*tier.Claim, error) {
 	m := o.m
 	if err := m.o.Supported(); err != nil {
 		return nil, err
@@ -187,7 +187,7 @@ func (o *owner) renewLocked(ctx context.Context, stamp bool) (*tier.Claim, error
 
 // checkTakeover checks the bucket that an earlier leader of this history has left. A store that was restored or
 // copied begins a new history, and knows that segments may be lost.
-func (o *owner) checkTakeover(ctx context.Context) error {
+func (o *claimant) checkTakeover(ctx context.Context) error {
 	id, recorded, err := o.m.identity()
 	if err != nil || recorded.Identity != id || !recorded.Cluster {
 		return err
@@ -196,7 +196,7 @@ func (o *owner) checkTakeover(ctx context.Context) error {
 }
 
 // put puts the claim that goes with the state topic, unless it is among the claims that are known to be right.
-func (o *owner) put(ctx context.Context, recorded tier.Owner, claims []tier.Claim) (*tier.Claim, error) {
+func (o *claimant) put(ctx context.Context, recorded tier.Owner, claims []tier.Claim) (*tier.Claim, error) {
 	m, c := o.m, &tier.Claim{Identity: recorded.Identity, Token: lastOf(recorded.Tokens)}
 	var holds []tier.Hold
 	var current bool
@@ -218,14 +218,14 @@ func (o *owner) put(ctx context.Context, recorded tier.Owner, claims []tier.Clai
 }
 
 // holds returns what the store needs of other histories than its own.
-func (o *owner) holds(own tier.ID) ([]tier.Hold, error) {
+func (o *claimant) holds(own tier.ID) ([]tier.Hold, error) {
 	holds, err := o.m.o.Table.Holds()
 	return slices.DeleteFunc(holds, func(h tier.Hold) bool { return h.History == own }), err
 }
 
 // cover renews the claim unless it is newer than all segments of a partition. Then no copy of the bucket from
 // before their upload passes for the bucket.
-func (o *owner) cover(ctx context.Context, k tier.Key) error {
+func (o *claimant) cover(ctx context.Context, k tier.Key) error {
 	recorded, err := o.m.o.Table.RecordedAt(k)
 	if c := o.valid.Load(); err != nil || (c != nil && c.Progress > recorded) {
 		return err
@@ -260,7 +260,7 @@ func (m *Manager) MarkStopped(ctx context.Context) error {
 }
 
 // deleteOld deletes the claims that c replaces, and counts the other histories.
-func (o *owner) deleteOld(ctx context.Context, c *tier.Claim, claims []tier.Claim) error {
+func (o *claimant) deleteOld(ctx context.Context, c *tier.Claim, claims []tier.Claim) error {
 	// The claims that the listing has left out go first. The store may no longer know their tokens.
 	if own := ofHistory(claims, c.History); len(own) >= tier.ClaimsListed {
 		if err := tier.DeleteClaims(ctx, o.m.bucket, c.History, own[0].Progress); err != nil {
@@ -298,7 +298,7 @@ func (m *Manager) identity() (id tier.Identity, recorded tier.Owner, err error) 
 }
 
 // record makes the identity and a token of this opening durable, and forks if that is necessary.
-func (o *owner) record(ctx context.Context, claims []tier.Claim, stamp bool) (tier.Owner, error) {
+func (o *claimant) record(ctx context.Context, claims []tier.Claim, stamp bool) (tier.Owner, error) {
 	m := o.m
 	id, was, err := m.identity()
 	if err == nil && id == (tier.Identity{}) {
@@ -348,7 +348,7 @@ const (
 )
 
 // worthKeeping returns those tokens that a claim has, or may still get.
-func (o *owner) worthKeeping(tokens []tier.ID, claims []tier.Claim) (kept []tier.ID) {
+func (o *claimant) worthKeeping(tokens []tier.ID, claims []tier.Claim) (kept []tier.ID) {
 	left := map[bool]int{true: ownTokensKept, false: earlierTokensKept}
 	for _, token := range slices.Backward(tokens) {
 		own := o.isMine(token)
@@ -382,7 +382,7 @@ func (m *Manager) Enroll(ctx context.Context) error {
 const stateSegmentBytes = 4 << 20
 
 // prepare gives the store its identity and the state topic, unless it has them.
-func (o *owner) prepare(ctx context.Context, id tier.Identity) error {
+func (o *claimant) prepare(ctx context.Context, id tier.Identity) error {
 	c := o.m.o.Store
 	if c.StoredProperty(tier.Property) == "" {
 		if err := c.SetProperty(ctx, tier.Property, id.String()); err != nil {
@@ -399,7 +399,7 @@ func (o *owner) prepare(ctx context.Context, id tier.Identity) error {
 var StateConfig = catalog.TopicConfig{Cleanup: catalog.CleanupCompact, SegmentBytes: stateSegmentBytes}
 
 // place returns the value for tier.Owner.Place.
-func (o *owner) place() (uint64, error) {
+func (o *claimant) place() (uint64, error) {
 	if o.m.o.Cluster != nil {
 		return 0, nil
 	}

@@ -41,7 +41,7 @@ func shows(claims []tier.Claim, c *tier.Claim) bool {
 const listingsMax = 5
 
 // prove returns ErrOwner unless the claims that list returns show the last claim of this opening, if it has one.
-func (o *owner) prove(list func() ([]tier.Claim, error)) error {
+func (o *claimant) prove(list func() ([]tier.Claim, error)) error {
 	for try := 1; ; try++ {
 		last := o.last.Load()
 		claims, err := list()
@@ -65,7 +65,7 @@ func (o *owner) prove(list func() ([]tier.Claim, error)) error {
 }
 
 // claims lists the claims in the bucket, and returns the error of prove.
-func (o *owner) claims(ctx context.Context) (claims []tier.Claim, err error) {
+func (o *claimant) claims(ctx context.Context) (claims []tier.Claim, err error) {
 	err = o.prove(func() ([]tier.Claim, error) {
 		claims, err = tier.Claims(ctx, o.m.bucket)
 		return claims, err
@@ -77,7 +77,7 @@ var errClaimAstray = errors.New("the bucket has changed while the claim of this 
 
 // takeOver makes a claim that was just put the proof, if it is in the bucket that had some claims before. Otherwise
 // it deletes the claim, with which a wrong bucket would pass at the next startup.
-func (o *owner) takeOver(ctx context.Context, c *tier.Claim, before []tier.Claim) error {
+func (o *claimant) takeOver(ctx context.Context, c *tier.Claim, before []tier.Claim) error {
 	after, err := tier.Claims(ctx, o.m.bucket)
 	if err != nil {
 		return err

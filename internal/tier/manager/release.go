@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/object"
 	"github.com/oncelog/oncelog/log"
@@ -18,7 +18,7 @@ import (
 // expired returns the offset below which local retention keeps no segment.
 func (m *Manager) expired(ctx context.Context, p partition) (int64, error) {
 	c := p.config
-	return hook.Log(p.log).Tier().Expired(ctx, cmp.Or(c.LocalRetentionAge, c.RetentionAge), cmp.Or(c.LocalRetentionBytes, c.RetentionBytes), m.o.RetentionInterval)
+	return owner.Inside(p.log).Tier().Expired(ctx, cmp.Or(c.LocalRetentionAge, c.RetentionAge), cmp.Or(c.LocalRetentionBytes, c.RetentionBytes), m.o.RetentionInterval)
 }
 
 // releaser checks in the bucket of this node that it has the records of local segments, and then removes these.
@@ -159,7 +159,7 @@ func (m *Manager) recordRelease(ctx context.Context, p partition, from, next int
 			return nil, err
 		}
 		covers, err := m.o.Table.Covers(p.key, max(from, p.log.Frontiers().LogStart), next)
-		if recorded = covers && !hook.Ended(p.log) && m.isTiered(p.log); !recorded {
+		if recorded = covers && !owner.Inside(p.log).Ended() && m.isTiered(p.log); !recorded {
 			return nil, err
 		}
 		return []tier.Record{tier.Released(p.key, next)}, nil
@@ -256,11 +256,11 @@ func (m *Manager) removeFrom(ctx context.Context, p partition) error {
 	if m.o.Cluster != nil {
 		state, err := m.o.Store.StateLog(tier.StatePartition)
 		if err == nil {
-			err = hook.Log(state).Tier().Persist(ctx)
+			err = owner.Inside(state).Tier().Persist(ctx)
 		}
 		if err != nil {
 			return ofStore(err)
 		}
 	}
-	return hook.Log(p.log).Tier().Release(ctx, until)
+	return owner.Inside(p.log).Tier().Release(ctx, until)
 }

@@ -3,7 +3,7 @@ package manager
 import (
 	"context"
 
-	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
@@ -63,6 +63,6 @@ func localBytes(l *log.Log, e *tier.Entry) int64 {
 	if e.Base < l.LocalStart() || e.Next > l.Frontiers().LogEnd {
 		return 0
 	}
-	bytes, _ := hook.Log(l).Tier().Bytes(e.Base, e.Next) // 0 after an error
+	bytes, _ := owner.Inside(l).Tier().Bytes(e.Base, e.Next) // 0 after an error
 	return bytes
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
@@ -83,7 +83,7 @@ func (m *Manager) RecordTurnOff(ctx context.Context, topics ...string) {
 func (m *Manager) deletedBelow(p partition) (int64, error) {
 	start := p.log.Frontiers().LogStart
 	x, err := m.o.Table.Extent(p.key)
-	if err != nil || x.Segments == 0 || x.Start >= start || hook.Log(p.log).Tier().StartRose() {
+	if err != nil || x.Segments == 0 || x.Start >= start || owner.Inside(p.log).Tier().StartRose() {
 		return start, err
 	}
 	decided, err := m.retained(p, x.Trimmed)

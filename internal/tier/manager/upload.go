@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/object"
 	"github.com/oncelog/oncelog/log"
@@ -167,7 +167,7 @@ func (m *Manager) runJob(ctx context.Context, s tier.Session, j *job) error {
 	if j.followsFailure() {
 		return nil
 	}
-	local := hook.Log(j.log).Tier()
+	local := owner.Inside(j.log).Tier()
 	last, err := local.Batch(j.next - 1)
 	if err != nil {
 		return err
@@ -213,7 +213,7 @@ func (m *Manager) runJob(ctx context.Context, s tier.Session, j *job) error {
 // uploadError returns the error for a failed upload, which is that of the bucket unless the log is the cause.
 func (m *Manager) uploadError(j *job, err error) error {
 	switch {
-	case hook.Ended(j.log) || j.next <= j.log.Frontiers().LogStart:
+	case owner.Inside(j.log).Ended() || j.next <= j.log.Frontiers().LogStart:
 		return nil
 	case errors.Is(err, object.ErrSource):
 		err = fmt.Errorf("%w: %w", log.ErrCorrupt, err)
@@ -233,9 +233,9 @@ func (m *Manager) record(ctx context.Context, j *job, e *tier.Entry) (recorded b
 		if err != nil {
 			return nil, err
 		}
-		owner, err := m.o.Table.Owner()
+		current, err := m.o.Table.Owner()
 		// After a fork, the claim would not hold a segment of the old history.
-		if recorded = fits && err == nil && owner.History == e.History && !hook.Ended(j.log); !recorded {
+		if recorded = fits && err == nil && current.History == e.History && !owner.Inside(j.log).Ended(); !recorded {
 			return nil, err
 		}
 		return []tier.Record{e.Record()}, nil

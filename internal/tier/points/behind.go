@@ -11,11 +11,11 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/store/datadir"
-	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/bucket"
@@ -167,7 +167,7 @@ func hasShorterSegment(local *catalog.CutPartition, part *partition) bool {
 		if len(s.Runs) == 0 {
 			return false
 		}
-		size, err := hook.Log(local.Log).Tier().Bytes(s.Base, s.Runs[len(s.Runs)-1].Next)
+		size, err := owner.Inside(local.Log).Tier().Bytes(s.Base, s.Runs[len(s.Runs)-1].Next)
 		for _, r := range s.Runs {
 			size -= r.Size
 		}

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/logscan/verify"
@@ -53,7 +52,7 @@ type plan struct {
 func (o Partition) newPlan() *plan {
 	p := &plan{o: o}
 	p.Partition = o.Partition
-	storage.SetChanges(owner.Store(), &p.RepairPlan, p)
+	storage.SetChanges(&p.RepairPlan, p)
 	return p
 }
 

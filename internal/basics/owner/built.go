@@ -1,22 +1,4 @@
-// Package owner separates what a store does with its logs from what programs may do. Only
-// packages of this module can name its types. A program can still get their zero values, so these
-// grant nothing.
 package owner
-
-// Key opens what only the store may do.
-type Key struct{ fits bool }
-
-// Store returns the key of the store.
-func Store() Key { return Key{fits: true} }
-
-// Fits reports whether the key is that of the store.
-func (k Key) Fits() bool { return k.fits }
-
-// Bind returns hold with the key of the store filled in.
-func Bind[T, H any](hold func(T, Key) H) func(T) H {
-	key := Store()
-	return func(t T) H { return hold(t, key) }
-}
 
 // Built records whether the store built a batch itself, so that its checksum and structure need no
 // check. It has a single field, because the arguments of an append would otherwise not fit into registers.
