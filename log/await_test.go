@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 )
 
 // TestAwait checks that Await makes an append visible at once, though its caller did not wait
@@ -67,7 +68,7 @@ func TestAppendMarker_Try(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, Config{})
 		m := batch.Marker{Producer: batch.Producer{ID: 1}, Timestamp: b.now.UnixMilli()}
-		b.l.Freeze()
+		owner.Inside(b.l).Freeze(context.Background())
 		if _, err := b.l.AppendMarker(t.Context(), m, MarkerOptions{Try: true}); !errors.Is(err, ErrBusy) {
 			t.Errorf("%v, want that it is busy", err)
 		}
@@ -80,7 +81,7 @@ func TestAppendMarker_Try(t *testing.T) {
 		if end := b.l.Frontiers().LogEnd; end != 0 {
 			t.Errorf("the log ends at %d meanwhile", end)
 		}
-		b.l.Thaw()
+		owner.Inside(b.l).Thaw()
 		if err := <-done; err != nil {
 			t.Error(err)
 		}

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/basics/owner"
 )
 
 // ended runs an append and returns a function for its result, which is nil while the append
@@ -31,7 +33,7 @@ func TestFreeze_WaitsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		eitherWayHere(t, func(b *bed) {
 			b.append(plain(1, "first"))
-			b.l.Freeze()
+			owner.Inside(b.l).Freeze(context.Background())
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
 			limited, unlimited := ended(t, ctx, b.l), ended(t, context.Background(), b.l)

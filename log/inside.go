@@ -51,7 +51,7 @@ func (in inside) Close(ctx context.Context) (Points, error) { return in.Of.shut(
 // Abandon does the same as Log.Abandon.
 func (in inside) Abandon() error { return in.Of.abandon() }
 
-// Unseat does the same as Log.Unseat.
+// Unseat writes the write buffer to the segment as far as possible, and releases its memory if it is empty then.
 func (in inside) Unseat() error { return in.Of.releaseBuffer() }
 
 // StopAppends does the same as Log.StopAppends.

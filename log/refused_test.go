@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -50,8 +51,8 @@ func TestAppend_AfterRefusedFirstBatch(t *testing.T) {
 			return err
 		}, context.Canceled, true},
 		{"caller gave up on a frozen log", func(b *bed) error {
-			b.l.Freeze()
-			defer b.l.Thaw()
+			owner.Inside(b.l).Freeze(context.Background())
+			defer owner.Inside(b.l).Thaw()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 			defer cancel()
 			_, err := b.l.Append(ctx, first(), AppendOptions{})

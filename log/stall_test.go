@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/basics/owner"
 )
 
 // TestStalled checks the reason and start that are reported for each kind of wait.
@@ -15,8 +17,8 @@ func TestStalled(t *testing.T) {
 			return l.flushMu.Unlock
 		},
 		WaitsForThaw: func(l *Log) func() {
-			l.Freeze()
-			return l.Thaw
+			owner.Inside(l).Freeze(context.Background())
+			return owner.Inside(l).Thaw
 		},
 	} {
 		t.Run(on.String(), func(t *testing.T) {

@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -82,9 +84,9 @@ func (b *bed) disturb(stop *atomic.Bool) {
 			b.serve(tp, nil)
 		case 1:
 			l := b.logs[tp]
-			l.Freeze()
+			owner.Inside(l).Freeze(context.Background())
 			time.Sleep(10 * time.Millisecond)
-			l.Thaw()
+			owner.Inside(l).Thaw()
 		case 2:
 			_ = b.c.Abort(ctx, fmt.Sprint("id-", r.IntN(7)))
 		case 3:

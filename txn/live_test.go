@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -31,8 +33,8 @@ func TestBlockedPartition(t *testing.T) {
 			b.mustSend(id, p, part("t", 1), 0, 1)
 		}
 		start := time.Now()
-		l.Freeze()
-		thaw := sync.OnceFunc(l.Thaw)
+		owner.Inside(l).Freeze(context.Background())
+		thaw := sync.OnceFunc(owner.Inside(l).Thaw)
 		defer thaw()
 		for i := range many {
 			id := fmt.Sprint("x", i)

@@ -17,12 +17,11 @@ func TestPartition_LifeCycle(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, closed := l.Close(t.Context())
-	for name, err := range map[string]error{"Close": closed, "Abandon": l.Abandon(), "Unseat": l.Unseat()} {
+	for name, err := range map[string]error{"Close": closed, "Abandon": l.Abandon()} {
 		if !errors.Is(err, oncelog.ErrOwned) {
 			t.Errorf("%s: %v, want ErrOwned", name, err)
 		}
 	}
-	l.Freeze()
 	l.StopAppends()
 	l.SetConfig(log.Config{BatchBytesMax: 1})
 	if _, err := l.Append(t.Context(), recordsOf(batch.Plain, "x"), log.AppendOptions{}); err != nil {
