@@ -14,6 +14,7 @@ import (
 	"weak"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 )
 
 // watching is a reader that has waited for all partitions of the topics "t" and "u".
@@ -122,7 +123,7 @@ func TestReader_WatchedChanges(t *testing.T) {
 		}
 		w.send("t", 5)
 		w.send("t", 5)
-		l, err := w.store.Partition(tp)
+		l, err := owner.Inside(w.store).Log(tp)
 		w.ok(err)
 		_, err = l.DeleteRecords(t.Context(), 2)
 		w.ok(err)

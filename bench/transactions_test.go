@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 )
 
 // TestTransacting: half of the transactions are aborted, the others commit their offsets,
@@ -37,7 +38,7 @@ func TestTransacting(t *testing.T) {
 		t.Errorf("%+v, %v; want offset 8, of the last commit", g, err)
 	}
 	for _, tp := range x.engine.partitions {
-		l, err := x.engine.store.Partition(tp)
+		l, err := owner.Inside(x.engine.store).Log(tp)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/store/topicconfig"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/log"
@@ -62,7 +63,7 @@ func alterConfig(t *testing.T, client *kgo.Client, kind kmsg.ConfigResourceType,
 // inEffect returns the configuration with which the log of a topic works.
 func inEffect(t *testing.T, s *oncelog.Store, topic string) log.Config {
 	t.Helper()
-	l, err := s.Partition(oncelog.TopicPartition{Topic: topic})
+	l, err := owner.Inside(s).Log(oncelog.TopicPartition{Topic: topic})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 )
 
 // withEachConnection runs a test twice, with a broker that has the topic "orders" and a connection to it.
@@ -163,7 +164,7 @@ func checkLearnsOfEnd(t *testing.T, b *Broker, p *pipeline, end func(*conn)) {
 
 func awaitOrders(t *testing.T, b *Broker, end int64) {
 	until(t, "the records are stored", func() bool {
-		l, err := b.Store().Partition(oncelog.TopicPartition{Topic: "orders"})
+		l, err := owner.Inside(b.Store()).Log(oncelog.TopicPartition{Topic: "orders"})
 		return err == nil && l.Frontiers().LogEnd == end
 	})
 }

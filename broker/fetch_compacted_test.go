@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/log"
 )
@@ -34,7 +35,7 @@ func newSparseLog(t *testing.T) *sparseLog {
 	s.must(err)
 	t.Cleanup(func() { s.must(store.Close(context.Background())) })
 	s.must(store.CreateTopic(t.Context(), "table", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
-	s.log, err = store.Partition(oncelog.TopicPartition{Topic: "table"})
+	s.log, err = owner.Inside(store).Log(oncelog.TopicPartition{Topic: "table"})
 	s.must(err)
 	b, err := broker.New(store, broker.Options{})
 	s.must(err)

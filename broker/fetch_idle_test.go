@@ -17,6 +17,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/fetchsession"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/chance"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -175,7 +176,7 @@ func (d *disturbance) apply(r *rand.Rand) error {
 	case kind < 10:
 		return store.DeleteRecords(ctx, []oncelog.Deletion{{Partition: tp, Below: -1}})[0].Err
 	case kind == 10:
-		l, err := store.Partition(tp)
+		l, err := owner.Inside(store).Log(tp)
 		if err != nil {
 			return err
 		}

@@ -23,37 +23,35 @@ import (
 // On a full disk, Close leaves out the files that do not fit, and the next recovery rebuilds them. That is no error,
 // unless the program keeps the points itself. It then gets ErrNoSpace, and must not set Options.Clean next time.
 //
-// If an I/O error has disabled appends, Close only closes the files, and returns that error. For a log of a
-// store it returns ErrOwned, so close the store instead.
+// If an I/O error has disabled appends, Close only closes the files, and returns that error.
 func (l *Log) Close(ctx context.Context) (Points, error) {
 	closing, cancel := wait.WithGrace(ctx)
 	defer cancel()
 	return finished(closing, l, func() (Points, error) {
-		if l.o.Owned {
-			return l.Points(), ErrOwned
-		}
 		l.alone.upkeep.finish(ctx)
 		return l.shut(closing)
 	})
 }
 
 // Abandon closes the files without writing anything, and unlocks the directory. Use it after an I/O error, or
-// before you remove the directory. Waiting calls get ErrClosed. For a log of a store it returns ErrOwned.
+// before you remove the directory. Waiting calls get ErrClosed.
 func (l *Log) Abandon() error {
-	if l.o.Owned {
-		return ErrOwned
+	l.maintainMu.Lock()
+	defer l.maintainMu.Unlock()
+	l.advance.end()
+	l.flushMu.Lock()
+	defer l.flushMu.Unlock()
+	l.appendMu.Lock()
+	already := l.life.enter(stageClosed)
+	l.table.SetLimit(nil)
+	l.appendMu.CloseLocked()
+	l.appendMu.Unlock()
+	l.front.WakeAll()
+	if already {
+		return nil
 	}
-	return l.abandon()
-}
-
-// StopAppends makes new appends fail with ErrClosed; call Close next. On a log of a store it
-// does nothing.
-//
-// Deprecated: only a store needs this.
-func (l *Log) StopAppends() {
-	if !l.o.Owned {
-		_ = l.refuseAppends(context.Background()) // fails with its context only
-	}
+	l.leaveJournal()
+	return l.closeFiles(nil)
 }
 
 // Stop is Close for a store that can do without a clean stop. It reports whether derived files were left out.
@@ -70,7 +68,7 @@ func (in inside) Stop(ctx context.Context) (p Points, lacksFiles bool, err error
 var errFilesLeftOut = fmt.Errorf("all records are stored, but the log is not closed cleanly, because its indexes or its "+
 	"producer snapshot do not fit: %w", vfs.NoSpace(syscall.ENOSPC))
 
-// shut does what Close does, also for the log of a store, where Close is refused.
+// shut does the work of Close.
 func (l *Log) shut(ctx context.Context) (Points, error) {
 	err := l.stopAppends(ctx)
 	l.maintainMu.Lock()
@@ -237,26 +235,6 @@ func (l *Log) leaveJournal() {
 	if l.o.Workers != nil {
 		l.o.Workers.setHolder(l, false)
 	}
-}
-
-// abandon does what Abandon does, also for the log of a store, where Abandon is refused.
-func (l *Log) abandon() error {
-	l.maintainMu.Lock()
-	defer l.maintainMu.Unlock()
-	l.advance.end()
-	l.flushMu.Lock()
-	defer l.flushMu.Unlock()
-	l.appendMu.Lock()
-	already := l.life.enter(stageClosed)
-	l.table.SetLimit(nil)
-	l.appendMu.CloseLocked()
-	l.appendMu.Unlock()
-	l.front.WakeAll()
-	if already {
-		return nil
-	}
-	l.leaveJournal()
-	return l.closeFiles(nil)
 }
 
 // closeFiles closes the segments of a closed log, and then unlocks its directory. It adds its errors to err.

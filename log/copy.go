@@ -312,7 +312,7 @@ func (c *Copy) finish(ctx context.Context) error {
 		c.made.Points, err = copied.shut(ctx)
 	}
 	err = vfs.SyncCause(err) // The next copy has new files, so the cause matters.
-	return errors.Join(err, copied.abandon())
+	return errors.Join(err, copied.Abandon())
 }
 
 // view returns the segments of the log, preceded by those of the copy that the log has removed.

@@ -26,13 +26,7 @@ type (
 	fetchedAccess = owner.Access[fetchedInside]
 )
 
-// Append does the same as Log.Append, also for state topics.
-func (in inside) Append(ctx context.Context, b batch.Batch, options AppendOptions) (a Appended, err error) {
-	err = in.Of.appendBatch(ctx, &a, b, &options, owner.Built{})
-	return a, err
-}
-
-// AppendTo does the same as Append, and stores the result in *a. With built the caller promises
+// AppendTo does the same as Log.Append, and stores the result in *a. With built the caller promises
 // that it made b with a batch.Builder, as a producer or coordinator may send it, and that the
 // records have at most batch.DefaultDecompressedMax bytes. Checksum and structure are not
 // checked then; the rules of the topic are, except as owner.BuiltOfAnySize and owner.Accepted describe.
@@ -40,27 +34,25 @@ func (in inside) AppendTo(ctx context.Context, a *Appended, b batch.Batch, optio
 	return in.Of.appendBatch(ctx, a, b, options, built)
 }
 
-// DeleteSuperseded does the same as Log.DeleteSuperseded, also for state topics.
+// DeleteSuperseded does the same as Log.DeleteRecords for a state topic, which is compacted. The caller must first
+// have durably rewritten the current records below offset.
 func (in inside) DeleteSuperseded(ctx context.Context, offset int64) (int64, error) {
 	return finished(ctx, in.Of, func() (int64, error) { return in.Of.removal.deleteBelow(ctx, offset, true) })
 }
 
-// Close does the same as Log.Close.
+// Close does the same as Log.Close, but on the caller's goroutine and with no extra time after ctx has ended.
 func (in inside) Close(ctx context.Context) (Points, error) { return in.Of.shut(ctx) }
-
-// Abandon does the same as Log.Abandon.
-func (in inside) Abandon() error { return in.Of.abandon() }
 
 // Unseat writes the write buffer to the segment as far as possible, and releases its memory if it is empty then.
 func (in inside) Unseat() error { return in.Of.releaseBuffer() }
 
-// StopAppends does the same as Log.StopAppends.
+// StopAppends makes new appends fail with ErrClosed. Call Close next.
 func (in inside) StopAppends() { _ = in.Of.refuseAppends(context.Background()) } // fails with its context only
 
 // Fail disables appends and emits an event, because the whole store has failed.
 func (in inside) Fail(cause error) { _ = in.Of.failAndReport("append to", cause) } // The waiters get the error.
 
-// SetConfig does the same as Log.SetConfig.
+// SetConfig does the same as Log.SetConfig for a configuration that the store has checked or recorded.
 func (in inside) SetConfig(c Config) { in.Of.setConfig(c) }
 
 // Freeze makes appends wait until Thaw. It waits for another Freeze to end, unless ctx ends

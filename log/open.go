@@ -90,7 +90,7 @@ func open(dir string, o Options) (*Log, error) {
 	l.alone.stop = alone.stop
 	l.holdLock(lock)
 	if _, err := l.recover(context.Background()); err != nil {
-		return nil, errors.Join(err, l.abandon())
+		return nil, errors.Join(err, l.Abandon())
 	}
 	if !o.Workers.isManual() {
 		l.alone.upkeep = newUpkeep(l)

@@ -104,11 +104,6 @@ type Options struct {
 	//
 	// Deprecated: only a store needs this.
 	JournalEnd int64
-	// Owned is set if the log belongs to a store. Then the methods that end, freeze or
-	// configure it return ErrOwned or do nothing, and state topics take no appends.
-	//
-	// Deprecated: only a store needs this.
-	Owned bool
 	// Backing is the write buffer and the journal, and requires Workers. Without it, appends go straight into the
 	// segments.
 	//
@@ -181,7 +176,7 @@ func (o *Options) validateForOpen(dir string) error {
 		err = errors.New("the name of the directory is empty")
 	case o.Dir != "" && filepath.Clean(o.Dir) != filepath.Clean(dir):
 		err = fmt.Errorf("Options.Dir is %s, which is another directory; leave it empty", o.Dir)
-	case o.keepsPoints() || o.Owned:
+	case o.keepsPoints():
 		err = errors.New("the log stores its own points, so Points, Clean, Checkpoints and the options of a store must be zero; use Load to keep the points yourself")
 	case o.Workers != nil && o.Workers.flushes == nil:
 		err = errors.New("Options.Workers is a zero value; use NewWorkers, ManualWorkers or nil")

@@ -1,7 +1,6 @@
 package log
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -32,9 +31,9 @@ type ReplicaOptions struct {
 //
 // It returns ErrUnexpectedOffset if the batches do not continue the log, ErrStaleLeaderEpoch if one has an
 // older leader epoch than the log, ErrBatchTooLarge if they do not fit into one segment together, and an error
-// of package batch if one is damaged. For an internal topic of a store it returns oncelog.ErrInternalTopic.
+// of package batch if one is damaged.
 func (l *Log) AppendReplica(ctx context.Context, raw []byte, o ReplicaOptions) (Appended, error) {
-	if err := cmp.Or(l.stateOfStore(), l.refuseInCluster("append a replica's batches to")); err != nil {
+	if err := l.refuseInCluster("append a replica's batches to"); err != nil {
 		return Appended{}, err
 	}
 	if err := l.checkAccepting(ctx); err != nil {

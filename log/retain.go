@@ -31,18 +31,6 @@ func (l *Log) DeleteRecords(ctx context.Context, offset int64) (int64, error) {
 	return finished(ctx, l, func() (int64, error) { return l.removal.deleteBelow(ctx, offset, false) })
 }
 
-// DeleteSuperseded does the same as DeleteRecords for the owner of a state topic, which
-// is compacted. The caller must first have durably rewritten the current records below
-// offset. For a state topic of a store it returns ErrInternalTopic.
-//
-// Deprecated: only a store needs this.
-func (l *Log) DeleteSuperseded(ctx context.Context, offset int64) (int64, error) {
-	if err := l.stateOfStore(); err != nil {
-		return 0, err
-	}
-	return inside{l}.DeleteSuperseded(ctx, offset)
-}
-
 // Retain applies retention once, and returns the number of segments that it has removed. A log from Open does
 // this in the background. Retain removes the oldest segments if they lie before the log start, or exceed
 // Config.RetentionBytes or Config.RetentionAge.

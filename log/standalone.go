@@ -86,7 +86,7 @@ func (l *Log) checkpoints() Checkpoints {
 
 // isInStore reports whether a store describes the log, and has therefore locked the directory around it.
 func (o *Options) isInStore() bool {
-	return o.Owned || o.gaps != nil || o.isCopy
+	return o.gaps != nil || o.isCopy
 }
 
 // keepsPoints reports whether the caller keeps the points of the log.

@@ -43,11 +43,7 @@ type truncation struct {
 //     disabled.
 //   - ErrOutcomeUnknown if ctx ends once the truncation has begun. The truncation continues, and appends wait
 //     until it is done.
-//   - oncelog.ErrInternalTopic for an internal topic of a store.
 func (l *Log) Truncate(ctx context.Context, offset int64) error {
-	if err := l.stateOfStore(); err != nil {
-		return err
-	}
 	if err := l.refuseInCluster("truncate"); err != nil {
 		return err
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/log"
 )
@@ -136,7 +137,7 @@ func TestConsume_FollowTransactions(t *testing.T) {
 	if err := s.CreateTopic(t.Context(), "t", oncelog.TopicConfig{}); err != nil {
 		t.Fatal(err)
 	}
-	l, err := s.Partition(oncelog.TopicPartition{Topic: "t"})
+	l, err := owner.Inside(s).Log(oncelog.TopicPartition{Topic: "t"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
@@ -57,7 +56,7 @@ func (t *Table) Write(ctx context.Context, now int64, records ...Record) error {
 			return err
 		}
 		// These records are what frees a full disk.
-		if _, err := owner.Inside(l).Append(ctx, b, log.AppendOptions{Durability: log.DurabilityFsync, Reserve: log.ReserveHalf}); err != nil {
+		if _, err := l.Append(ctx, b, log.AppendOptions{Durability: log.DurabilityFsync, Reserve: log.ReserveHalf}); err != nil {
 			return err
 		}
 	}

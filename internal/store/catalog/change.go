@@ -383,7 +383,7 @@ func (c *Catalog) refuse(list []*partition, cause error) {
 	var final log.Metrics
 	for _, p := range list {
 		// Everything is durable: an error of closing the files loses nothing.
-		_ = owner.Inside(p.log).Abandon()
+		_ = p.log.Abandon()
 		addCounters(&final, p.log.Metrics())
 	}
 	c.mu.Lock()

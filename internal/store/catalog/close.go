@@ -101,7 +101,7 @@ func (s *shutdown) run(ctx context.Context) error {
 	list := c.all()
 	settled := c.member.drained(ctx, s.flushJournal(ctx, list))
 	for _, p := range c.leaving { // Their deletion is still in doubt.
-		_ = owner.Inside(p.log).Abandon() // What it has in memory stays, as after a crash.
+		_ = p.log.Abandon() // What it has in memory stays, as after a crash.
 	}
 	if c.workers != nil {
 		c.workers.Close()
@@ -205,7 +205,7 @@ func (s *shutdown) closeLog(ctx context.Context, p *partition) error {
 		return p.abandon()
 	}
 	if err := ctx.Err(); err != nil {
-		return errors.Join(fmt.Errorf("close %s: %w", p.Partition, err), owner.Inside(p.log).Abandon())
+		return errors.Join(fmt.Errorf("close %s: %w", p.Partition, err), p.log.Abandon())
 	}
 	points, lacksFiles, err := owner.Inside(p.log).Stop(ctx)
 	if err != nil {

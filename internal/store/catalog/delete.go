@@ -104,7 +104,7 @@ func (c *Catalog) abandonLeaving() {
 	var final log.Metrics
 	for _, p := range c.leaving {
 		// The files are removed next: an error of closing them loses nothing.
-		_ = owner.Inside(p.log).Abandon()
+		_ = p.log.Abandon()
 		c.backing.release(wal.Key{Topic: p.log.TopicID(), Partition: p.Index})
 		addCounters(&final, p.log.Metrics())
 	}

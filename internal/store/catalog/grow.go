@@ -266,7 +266,7 @@ func (g *growth) openLogs(ctx context.Context) ([]*partition, error) {
 	if err != nil {
 		for _, p := range list {
 			if p != nil {
-				err = errors.Join(err, owner.Inside(p.log).Abandon())
+				err = errors.Join(err, p.log.Abandon())
 			}
 		}
 		return nil, err

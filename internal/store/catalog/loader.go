@@ -38,7 +38,7 @@ func (ld loader) options(m datadir.StoredPartition, points log.Points) log.Optio
 	o.SetSource(d.Source(m))
 	o.Config = c.o.logConfig(m.Partition.Topic, m.Topic.Config)
 	o.Points = points
-	o.ReadOnly, o.Events, o.Owned = c.o.ReadOnly, c.logEvent, true
+	o.ReadOnly, o.Events = c.o.ReadOnly, c.logEvent
 	if !c.o.ReadOnly {
 		c.mu.RLock()
 		if before := c.partitions[m.Partition]; before != nil && before.log != nil {

@@ -658,7 +658,7 @@ func checkIncoming(ctx context.Context, o log.Options) error {
 		err = owner.Inside(l).VerifyBatches(ctx, 0, func(int, int64) {})
 	}
 	if err != nil {
-		return errors.Join(err, owner.Inside(l).Abandon())
+		return errors.Join(err, l.Abandon())
 	}
 	_, err = owner.Inside(l).Close(context.WithoutCancel(ctx))
 	return err

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/leaderepoch"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/log"
@@ -80,7 +79,7 @@ func (c *Catalog) recoverRefused(m datadir.StoredPartition, l *log.Log, recover 
 		err = c.forgetRefused(m)
 	}
 	if err != nil {
-		return errors.Join(err, owner.Inside(l).Abandon())
+		return errors.Join(err, l.Abandon())
 	}
 	return nil
 }

@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/basics/invariant"
-	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
@@ -324,9 +323,9 @@ func (p *partition) serves() bool { return p.log != nil && p.log.Failed() == nil
 func (p *partition) abandon() error {
 	switch {
 	case p.log != nil:
-		return owner.Inside(p.log).Abandon()
+		return p.log.Abandon()
 	case p.around != nil:
-		return owner.Inside(p.around).Abandon()
+		return p.around.Abandon()
 	}
 	return nil
 }

@@ -81,7 +81,7 @@ func (c *Catalog) reopenLocked(ctx context.Context, tp topic.Partition) error {
 	visible := p.visible
 	if p.log != nil {
 		// Its appends had stopped: an error of closing the files means nothing new.
-		_ = owner.Inside(p.log).Abandon()
+		_ = p.log.Abandon()
 		final, visible = p.log.Metrics(), p.log.Frontiers().HighWatermark
 	}
 	m, ld := c.manifest.StoredPartition(tp), loader{c: c, recovery: recovery}
@@ -94,7 +94,7 @@ func (c *Catalog) reopenLocked(ctx context.Context, tp topic.Partition) error {
 	if err == nil && recovery != nil {
 		// Otherwise what the rescue file has would undo a later truncation.
 		if err = c.space.dropRescued(tp); err != nil {
-			err, l = errors.Join(err, owner.Inside(l).Abandon()), nil
+			err, l = errors.Join(err, l.Abandon()), nil
 		}
 	}
 	if err == nil {

@@ -137,7 +137,7 @@ func (r *Restoration) closeCleanly(ctx context.Context, d *datadir.Dir, p Bounds
 	if err == nil {
 		_, err = owner.Inside(l).Close(ctx)
 	}
-	return errors.Join(err, owner.Inside(l).Abandon(), r.FS.SyncDir(dir))
+	return errors.Join(err, l.Abandon(), r.FS.SyncDir(dir))
 }
 
 // Producers of the original may still run, with ids that it gave out after the cut. So may those of

@@ -266,7 +266,7 @@ func (s *startup) load(m datadir.StoredPartition) (*partition, error) {
 		switch {
 		case p.err == nil && c.o.ReadOnly && try < datadir.LiveTries && p.log.LocalStart() > p.log.Frontiers().LogStart &&
 			s.changedMeanwhile(m.Partition, log.ErrCorrupt):
-			if p.err = owner.Inside(p.log).Abandon(); p.err != nil { // retention moved the log start during the load
+			if p.err = p.log.Abandon(); p.err != nil { // retention moved the log start during the load
 				return nil, p.err
 			}
 			continue

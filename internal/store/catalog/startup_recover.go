@@ -191,7 +191,7 @@ func (s *startup) recoverAll() error {
 				return err
 			}
 			// This partition stays as after a crash during its recovery; the others serve.
-			err = errors.Join(datadir.Unusable(p.Partition, err), owner.Inside(p.log).Abandon())
+			err = errors.Join(datadir.Unusable(p.Partition, err), p.log.Abandon())
 			c.place(&partition{Partition: p.Partition, err: err})
 			return nil
 		}

@@ -52,7 +52,7 @@ func (u uploaded) check(p *partition) *partition {
 		if !errors.Is(err, tier.ErrShortLog) && !errors.Is(err, tier.ErrOtherRecords) {
 			return p // tiered storage repeats a check that has failed, and reports the error
 		}
-		err = errors.Join(fmt.Errorf("%s: %w", p.Partition, err), owner.Inside(p.log).Abandon())
+		err = errors.Join(fmt.Errorf("%s: %w", p.Partition, err), p.log.Abandon())
 		c := u.c
 		t := c.entry(p.Topic)
 		next.log = nil
@@ -63,7 +63,7 @@ func (u uploaded) check(p *partition) *partition {
 	}
 	err := u.table.Check(next.around)
 	if errors.Is(err, tier.ErrOtherRecords) {
-		next.around, next.err = nil, errors.Join(next.err, owner.Inside(next.around).Abandon())
+		next.around, next.err = nil, errors.Join(next.err, next.around.Abandon())
 	} else if x, e := u.table.Extent(tier.KeyOf(next.around)); e == nil {
 		owner.Inside(next.around).Tier().Extend(x.End, err)
 	}

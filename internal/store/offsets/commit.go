@@ -188,7 +188,7 @@ func (s *Store) checkExist(commits []Commit) error {
 // append appends a batch. The caller holds the turn.
 func (p *partition) append(ctx context.Context, l *log.Log, b batch.Batch, o log.AppendOptions) (Published, error) {
 	o.Origin, o.NoWait = log.OriginCoordinator, true
-	a, err := owner.Inside(l).Append(ctx, b, o)
+	a, err := l.Append(ctx, b, o)
 	if err != nil {
 		return Published{Partition: p.Partition, End: unknown}, err
 	}

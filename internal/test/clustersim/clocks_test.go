@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/cluster/node"
 )
 
@@ -35,7 +36,7 @@ func (h *history) skewClock(p *process) {
 // expireAll has a store delete what is too old: records, committed offsets and idle producers.
 func expireAll(s *oncelog.Store, partitions ...oncelog.TopicPartition) error {
 	for _, tp := range partitions {
-		l, err := s.Partition(tp)
+		l, err := owner.Inside(s).Log(tp)
 		if err == nil {
 			l.ExpireProducers()
 			_, err = l.Retain(ctx)
@@ -177,7 +178,7 @@ func TestClocks_ProducersExpireUnderWrongClock(t *testing.T) {
 		w.lead(wrong)
 		w.sleep(11 * time.Second)
 		w.do("expire", func(s *oncelog.Store) error {
-			l, err := s.Partition(events[0])
+			l, err := owner.Inside(s).Log(events[0])
 			if err != nil {
 				return err
 			}

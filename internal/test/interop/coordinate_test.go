@@ -395,7 +395,7 @@ func (x *coordination) decide(data string, all []decision) {
 		if err != nil {
 			x.t.Fatal(err)
 		}
-		if _, err := owner.Inside(l).Append(x.t.Context(), b, log.AppendOptions{Origin: log.OriginCoordinator}); err != nil {
+		if _, err := l.Append(x.t.Context(), b, log.AppendOptions{Origin: log.OriginCoordinator}); err != nil {
 			x.t.Fatal(err)
 		}
 		for _, tp := range d.record.Partitions {

@@ -305,7 +305,7 @@ func (c *child) useUpMemory(ctx context.Context) error {
 // deleteAll repeatedly deletes records of one partition, by offset and by size.
 func (c *child) deleteAll(ctx context.Context, at int) error {
 	random := rand.New(rand.NewPCG(c.Seed+uint64(c.Round), uint64(1000+at)))
-	l, err := c.store.Partition(places[at].TopicPartition)
+	l, err := owner.Inside(c.store).Log(places[at].TopicPartition)
 	if err != nil {
 		return err
 	}

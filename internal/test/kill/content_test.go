@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -61,7 +62,7 @@ func sumOf(b batch.Batch) uint64 {
 func readAll(s *workload, store *oncelog.Store) ([]content, error) {
 	all := make([]content, len(places))
 	for i, p := range places {
-		l, err := store.Partition(p.TopicPartition)
+		l, err := owner.Inside(store).Log(p.TopicPartition)
 		if errors.Is(err, oncelog.ErrUnknownPartition) {
 			all[i].missing = true
 			continue

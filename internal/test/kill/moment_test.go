@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/test/rig"
@@ -118,7 +119,7 @@ func (c *child) count() {
 		time.Sleep(5 * time.Millisecond)
 		var rolls, checkpoints, waits int64
 		for _, p := range places {
-			l, err := c.store.Partition(p.TopicPartition)
+			l, err := owner.Inside(c.store).Log(p.TopicPartition)
 			if err != nil {
 				return // it closes
 			}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/log"
 )
@@ -115,7 +116,7 @@ func (w *writing) answered(ctx context.Context, r record, unwritten bool) error 
 		return nil
 	}
 	for _, r := range w.waiting {
-		l, err := w.store.Partition(places[w.w.at(r.n)].TopicPartition)
+		l, err := owner.Inside(w.store).Log(places[w.w.at(r.n)].TopicPartition)
 		if err == nil {
 			err = l.Wait(ctx, log.FrontierDurable, r.base+int64(w.w.records))
 		}

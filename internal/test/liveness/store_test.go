@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 )
@@ -107,7 +108,7 @@ func (s *store) check() {
 	}
 	if s.topic.Tiered {
 		s.h.must("SyncTier", s.store.SyncTier(context.Background()))
-		l, err := s.store.Partition(dataPartition(0))
+		l, err := owner.Inside(s.store).Log(dataPartition(0))
 		s.h.must("Partition", err)
 		s.h.reached.countIf(l.LocalStart() > l.Frontiers().LogStart, "remote records")
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/totals"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -259,7 +260,7 @@ func (l *life) noteBroken(err error) error {
 // durable. That output is appended only by commits, because it never fills a batch. last is the log end at the
 // handler's last call, or 0.
 func (r *round) noteOverlap(partition int32, last *int64) {
-	output, err := r.store.Partition(oncelog.TopicPartition{Topic: totals.OutputTopic(partition)})
+	output, err := owner.Inside(r.store).Log(oncelog.TopicPartition{Topic: totals.OutputTopic(partition)})
 	if err != nil {
 		return
 	}

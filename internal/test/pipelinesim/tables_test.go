@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/totals"
 )
 
@@ -57,7 +58,7 @@ func createTables(ctx context.Context, s *oncelog.Store, t totals.Topics) error 
 // hasOngoing reports whether readers of the totals stop at an ongoing transaction. It takes no lock.
 func hasOngoing(s *oncelog.Store) bool {
 	for i := range int32(2) {
-		l, err := s.Partition(oncelog.TopicPartition{Topic: totals.StateTopic, Index: i})
+		l, err := owner.Inside(s).Log(oncelog.TopicPartition{Topic: totals.StateTopic, Index: i})
 		if err == nil && l.Frontiers().LastStable < l.Frontiers().HighWatermark {
 			return true
 		}

@@ -55,7 +55,7 @@ func (h *holder) intercept(r kmsg.Request) kmsg.Response {
 }
 
 func (h *holder) freeze(tp oncelog.TopicPartition) {
-	l, err := h.server.store.Partition(tp)
+	l, err := owner.Inside(h.server.store).Log(tp)
 	if err != nil {
 		h.t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/chance"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/test/sample"
@@ -132,7 +133,7 @@ func liveCheck(t *testing.T, mem *vfs.Mem, writers []*liveWriter, power bool, ro
 	defer s.Close(context.Background())
 	for _, w := range writers {
 		found := map[int32]int64{}
-		l, err := s.Partition(w.tp)
+		l, err := owner.Inside(s).Log(w.tp)
 		if errors.Is(err, oncelog.ErrUnknownPartition) && len(w.acked) == 0 {
 			continue
 		} else if err != nil {

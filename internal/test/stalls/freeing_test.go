@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -185,7 +186,7 @@ func TestLog_FreesSegmentsInSteps(t *testing.T) {
 func TestStore_ManualFreesWithoutLock(t *testing.T) {
 	w := newWatchedFS()
 	s := openFilled(t, oncelog.Options{FS: w, Manual: true}, oncelog.TopicConfig{})
-	l, err := s.Partition(old)
+	l, err := owner.Inside(s).Log(old)
 	must(t, err)
 	closed := 0
 	w.onClose = func() {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -63,7 +64,7 @@ func (s *spacious) write(tp oncelog.TopicPartition, n, size int) error {
 func (s *spacious) makeBusy() {
 	s.check(s.CreateTopic(s.t.Context(), "t", oncelog.TopicConfig{}))
 	s.check(s.write(partition(0), 45, 100<<10))
-	s.check(must(s.Partition(partition(0))).Roll())
+	s.check(must(owner.Inside(s.Store).Log(partition(0))).Roll())
 	synctest.Wait()
 	s.check(s.write(partition(0), 1, 100<<10))
 	s.Work(s.t.Context())

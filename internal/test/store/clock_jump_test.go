@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -42,7 +43,7 @@ func TestClock_JumpsBetweenRuns(t *testing.T) {
 			t.Errorf("run %d, %v: %+v, %v", run, jump, a, err)
 		}
 		s.Work(t.Context())
-		l, err := s.Partition(ordersTP)
+		l, err := owner.Inside(s).Log(ordersTP)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -112,7 +113,7 @@ func (b *clockBed) checkNothingExpires() {
 	b.t.Helper()
 	ctx := b.t.Context()
 	b.store.Work(ctx)
-	must(b.store.Partition(ordersTP)).ExpireProducers()
+	must(owner.Inside(b.store).Log(ordersTP)).ExpireProducers()
 	must(b.store.Groups().Expire(ctx))
 	if got := must(b.store.Groups().Fetch(ctx, nil, "once", []oncelog.TopicPartition{ordersTP}, true)); got[0].Offset != 1 {
 		b.t.Fatalf("the offset has expired: %+v", got)

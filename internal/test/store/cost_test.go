@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -104,7 +105,7 @@ func TestTransaction_ThreeStateRecords(t *testing.T) {
 			p := newProducer(t, s, oncelog.ProducerOptions{TransactionalID: "p"})
 			state := oncelog.TopicPartition{Topic: "__transaction_state"}
 			for n := range int64(3) {
-				l, err := s.Partition(state)
+				l, err := owner.Inside(s).Log(state)
 				if err != nil {
 					t.Fatal(err)
 				}

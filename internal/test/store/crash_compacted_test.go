@@ -6,6 +6,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -81,7 +82,7 @@ func openAfterKafkaDied(t *testing.T, showKafka func(*vfs.Mem) error) {
 		t.Fatal(err)
 	}
 	appendKeyed(t, s, 0, 16, true)
-	l, err := s.Partition(oncelog.TopicPartition{Topic: "a"})
+	l, err := owner.Inside(s).Log(oncelog.TopicPartition{Topic: "a"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +110,7 @@ func openAfterKafkaDied(t *testing.T, showKafka func(*vfs.Mem) error) {
 		t.Fatal(err)
 	}
 	defer s.Close(t.Context())
-	if l, err = s.Partition(oncelog.TopicPartition{Topic: "a"}); err != nil {
+	if l, err = owner.Inside(s).Log(oncelog.TopicPartition{Topic: "a"}); err != nil {
 		t.Fatal(err)
 	}
 	if end := l.Frontiers().LogEnd; end != 16 {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/test/verdict"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -102,7 +103,7 @@ func behind(at int64, err error) (int64, error) {
 // readPartition reads a partition from its start, skipping all damage.
 func readPartition(t testing.TB, s *oncelog.Store, tp oncelog.TopicPartition) (*partitionContent, error) {
 	c := &partitionContent{batches: map[int64]string{}, records: map[int64]string{}, committed: map[int64]string{}}
-	l, err := s.Partition(tp)
+	l, err := owner.Inside(s).Log(tp)
 	if l == nil {
 		return c, err
 	}

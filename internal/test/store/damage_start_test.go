@@ -13,6 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/store/kraft"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -49,7 +50,7 @@ func firstSegmentLost(t *testing.T) {
 			if err := s.CreateTopic(t.Context(), "orders", oncelog.TopicConfig{Durability: level}); err != nil {
 				t.Fatal(err)
 			}
-			l, err := s.Partition(ordersTP)
+			l, err := owner.Inside(s).Log(ordersTP)
 			if err != nil {
 				t.Fatal(err)
 			}

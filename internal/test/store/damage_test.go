@@ -14,6 +14,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
@@ -31,7 +32,7 @@ func numbered(t *testing.T, n int) *vfs.Mem {
 	if err := s.CreateTopic(t.Context(), "orders", oncelog.TopicConfig{}); err != nil {
 		t.Fatal(err)
 	}
-	l, err := s.Partition(ordersTP)
+	l, err := owner.Inside(s).Log(ordersTP)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -256,7 +257,7 @@ func TestDamage_SegmentLost(t *testing.T) {
 // offsets reads a partition of Kafka from its start, skipping damage.
 func offsets(t *testing.T, s *oncelog.Store, tp oncelog.TopicPartition) (all []int64, damage []*oncelog.CorruptionError) {
 	t.Helper()
-	l, err := s.Partition(tp)
+	l, err := owner.Inside(s).Log(tp)
 	if l == nil {
 		t.Fatal(err)
 	}
@@ -380,7 +381,7 @@ func TestTieredStorage(t *testing.T) {
 		t.Fatal(err)
 	}
 	tp := oncelog.TopicPartition{Topic: "idem"}
-	l, err := s.Partition(tp)
+	l, err := owner.Inside(s).Log(tp)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/fsck"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -87,7 +88,7 @@ func (s *interrupted) crash(value string) *vfs.Mem {
 
 // epoch returns the leader epoch of the last record.
 func (s *interrupted) epoch() int32 {
-	l, err := s.Partition(partition(0))
+	l, err := owner.Inside(s.Store).Log(partition(0))
 	s.must(err)
 	return l.EpochFor(l.Frontiers().LogEnd - 1)
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -110,7 +111,7 @@ func (s *shop) useAfterFailure() {
 	defer cancel()
 	level := oncelog.TopicConfig{Durability: oncelog.DurabilityOS}
 	for i, call := range []func(){
-		func() { _ = must(s.Partition(shopScratch)).Truncate(ctx, 2) },
+		func() { _ = must(owner.Inside(s.Store).Log(shopScratch)).Truncate(ctx, 2) },
 		func() { s.DeleteRecords(ctx, []oncelog.Deletion{{Partition: shopScratch, Below: 1}}) },
 		func() { _ = s.DeleteTopic(ctx, shopScratch.Topic) },
 		func() { _ = s.AlterTopic(ctx, "idle", level) },

@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -54,7 +55,7 @@ func TestFetch_Aborted(t *testing.T) {
 	for _, each := range []int{1, 2, 3, 1000} {
 		t.Run(fmt.Sprint(each, " batches a segment"), func(t *testing.T) {
 			s := newStore(t, 1, oncelog.Options{})
-			l, err := s.Partition(partition(0))
+			l, err := owner.Inside(s).Log(partition(0))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -157,7 +158,7 @@ func TestFetch_AbortedAfterWait(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newStore(t, 1, oncelog.Options{})
-				l, err := s.Partition(partition(0))
+				l, err := owner.Inside(s).Log(partition(0))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -191,7 +192,7 @@ func TestFetch_AbortedAfterWait(t *testing.T) {
 // the end of the last one must not see it before its commit.
 func TestFetch_TransactionBeginsSegment(t *testing.T) {
 	s := newStore(t, 1, oncelog.Options{})
-	l, err := s.Partition(partition(0))
+	l, err := owner.Inside(s).Log(partition(0))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -182,7 +183,7 @@ func TestFetch_WaitEnds(t *testing.T) {
 func TestFetch_WaitsForCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStore(t, 1, oncelog.Options{})
-		l, err := s.Partition(partition(0))
+		l, err := owner.Inside(s).Log(partition(0))
 		if err != nil {
 			t.Fatal(err)
 		}

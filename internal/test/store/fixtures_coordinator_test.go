@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/test/kafkadir"
 	"github.com/oncelog/oncelog/internal/test/sample"
@@ -178,7 +179,7 @@ func (c *kafkaCopy) stable(tp topic.Partition, end int64) {
 	if err := c.store.Sync(c.t.Context()); err != nil {
 		c.t.Fatal(err)
 	}
-	l, err := c.store.Partition(tp)
+	l, err := owner.Inside(c.store).Log(tp)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -191,7 +192,7 @@ func (c *kafkaCopy) stable(tp topic.Partition, end int64) {
 // consumer, and then these.
 func (c *kafkaCopy) wantCommitted(tp topic.Partition, then ...int64) {
 	c.t.Helper()
-	l, err := c.store.Partition(tp)
+	l, err := owner.Inside(c.store).Log(tp)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -300,7 +301,7 @@ func TestFixtures_CompleteDecided(t *testing.T) {
 		about := kafkadir.Read[kafkadir.Partition](t, filepath.Join(c.truth, tp.String(), "partition.json"))
 		c.stable(tp, about.LastStable)
 		c.wantCommitted(tp)
-		l, err := c.store.Partition(tp)
+		l, err := owner.Inside(c.store).Log(tp)
 		if err != nil {
 			t.Fatal(err)
 		}

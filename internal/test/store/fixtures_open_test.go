@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -63,7 +64,7 @@ func (o opening) store(t testing.TB) *opened {
 	for _, info := range d.whole.Topics() {
 		for _, index := range info.Partitions {
 			tp := topic.Partition{Topic: info.Name, Index: index}
-			if d.logs[tp], err = d.whole.Partition(tp); err != nil {
+			if d.logs[tp], err = owner.Inside(d.whole).Log(tp); err != nil {
 				t.Fatal(err)
 			}
 		}

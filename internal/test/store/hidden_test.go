@@ -13,6 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -130,7 +131,7 @@ func TestHiddenStore_ServesAfterFailedRoll(t *testing.T) {
 		s := openWithApples(t, dir, oncelog.Options{})
 		defer s.Close(context.Background())
 		check(os.Rename(dir, dir+".away"))
-		wantIs(t, must(s.Partition(partition(0))).Roll(), oncelog.ErrLatched)
+		wantIs(t, must(owner.Inside(s).Log(partition(0))).Roll(), oncelog.ErrLatched)
 		time.Sleep(5 * time.Second)
 		check(os.Rename(dir+".away", dir))
 		time.Sleep(1500 * time.Millisecond)

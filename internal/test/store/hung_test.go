@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
@@ -80,7 +81,7 @@ func newHungBed(t *testing.T) *hungBed {
 		}
 	}
 	check(b.store.CreateTopic(ctx, "a", oncelog.TopicConfig{Tiered: tier.Bucket != nil}))
-	b.log, b.partition = must(b.store.Partition(b.at)), must(b.store.Find(b.at))
+	b.log, b.partition = must(owner.Inside(b.store).Log(b.at)), must(b.store.Find(b.at))
 	mustAppend(t, b.store, b.at, "1", "2")
 	check(b.store.Groups().Commit(ctx, "g", []oncelog.OffsetCommit{oncelog.OffsetOf(b.at, 1)}, oncelog.CommitOptions{}))
 	b.producer = must(b.store.NewProducer(ctx, oncelog.ProducerOptions{}))
@@ -414,7 +415,7 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 	"Log.CheckpointTo":     func(ctx context.Context, b *hungBed) { _ = b.log.CheckpointTo(ctx, func(log.Points) {}) },
 	"Log.Close":            func(ctx context.Context, b *hungBed) { _, _ = b.log.Close(ctx) },
 	"Log.DeleteRecords":    func(ctx context.Context, b *hungBed) { _, _ = b.log.DeleteRecords(ctx, 1) },
-	"Log.DeleteSuperseded": func(ctx context.Context, b *hungBed) { _, _ = b.log.DeleteSuperseded(ctx, 1) },
+	"Log.DeleteSuperseded": func(ctx context.Context, b *hungBed) { _, _ = owner.Inside(b.log).DeleteSuperseded(ctx, 1) },
 	"Log.Recover":          func(ctx context.Context, b *hungBed) { _, _ = b.log.Recover(ctx) },
 	"Log.Retain":           func(ctx context.Context, b *hungBed) { _, _ = b.log.Retain(ctx) },
 	"Log.Sync":             func(ctx context.Context, b *hungBed) { _ = b.log.Sync(ctx) },

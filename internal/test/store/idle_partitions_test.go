@@ -14,6 +14,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
@@ -107,7 +108,7 @@ func TestClose_RolledOnly(t *testing.T) {
 		if s, err = oncelog.Open("data", o); err != nil {
 			t.Fatal(err)
 		}
-		l, err := s.Partition(partition(0))
+		l, err := owner.Inside(s).Log(partition(0))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -279,7 +280,7 @@ func TestOpen_RolledIndexes(t *testing.T) {
 	o := oncelog.Options{FS: oncelog.NewMemFS(), CheckpointBytes: 1}
 	s := newStore(t, 1, o)
 	defer s.Close(t.Context())
-	l, err := s.Partition(partition(0))
+	l, err := owner.Inside(s).Log(partition(0))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -172,7 +173,7 @@ func TestAppendReplica_FromView(t *testing.T) {
 		s, err := oncelog.Open("replica", oncelog.Options{FS: fsys, Durability: level, Manual: true})
 		succeed(t, err)
 		succeed(t, s.CreateTopic(t.Context(), "t", oncelog.TopicConfig{}))
-		l, err := s.Partition(partition(0))
+		l, err := owner.Inside(s).Log(partition(0))
 		succeed(t, err)
 		f := b.fetch(0, onlyInPlace)
 		fsys.SetPlan(faultfs.Plan{Hook: func(faultfs.Op) error {

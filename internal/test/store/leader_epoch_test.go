@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/leaderepoch"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -254,7 +255,7 @@ func TestLeaderEpoch_ChosenByTheCaller(t *testing.T) {
 			m := newLives(t, 1, oncelog.DurabilityOS)
 			mustAppend(t, m.Store, partition(0), "lost")
 			m.losePower()
-			l, err := m.Partition(partition(0))
+			l, err := owner.Inside(m.Store).Log(partition(0))
 			m.must(err)
 			m.must(choose(l))
 			mustAppend(t, m.Store, partition(0), "a")

@@ -38,7 +38,7 @@ func newUnsyncedLog(t *testing.T, o oncelog.Options, c oncelog.TopicConfig, sync
 	check(s.Close(ctx))
 	s = u.open(u.mem)
 	appendKeyed(t, s, u.synced, 12, true)
-	l := must(s.Partition(tp))
+	l := must(owner.Inside(s).Log(tp))
 	check(owner.Inside(l).Unseat()) // This writes the buffer to the segments, without a sync.
 	for info := range l.Segments() {
 		if info.Base >= u.synced {

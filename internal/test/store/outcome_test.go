@@ -28,7 +28,7 @@ func unknownOutcome(t *testing.T) (s *oncelog.Store, p *oncelog.Producer, tx *on
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, err := s.Partition(partition(0))
+	l, err := owner.Inside(s).Log(partition(0))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -150,7 +150,7 @@ func TestAbort_Again(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		l, err := s.Partition(partition(0))
+		l, err := owner.Inside(s).Log(partition(0))
 		if err != nil {
 			t.Fatal(err)
 		}

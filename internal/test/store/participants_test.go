@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -114,7 +115,7 @@ func transactOnce(t *testing.T, s *oncelog.Store) {
 func wantLevels(t *testing.T, s *oncelog.Store, want oncelog.Durability) {
 	t.Helper()
 	for _, name := range []string{"__transaction_state", "__consumer_offsets"} {
-		l, err := s.Partition(oncelog.TopicPartition{Topic: name})
+		l, err := owner.Inside(s).Log(oncelog.TopicPartition{Topic: name})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -23,7 +24,7 @@ var mirrors = map[string]func(t *testing.T, s *oncelog.Store, b batch.Batch){
 }
 
 func replicate(t *testing.T, s *oncelog.Store, b batch.Batch) {
-	l := must(s.Partition(partition(0)))
+	l := must(owner.Inside(s).Log(partition(0)))
 	b.Stamp(l.Frontiers().LogEnd, batch.None)
 	must(l.AppendReplica(t.Context(), b, log.ReplicaOptions{}))
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -114,7 +115,7 @@ func TestProducer_Linger(t *testing.T) {
 		}
 		time.Sleep(19 * time.Millisecond)
 		synctest.Wait()
-		l, err := s.Partition(partition(0))
+		l, err := owner.Inside(s).Log(partition(0))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 )
 
 // There are ten records, and retention removed the first six. A group that had committed offset
@@ -37,7 +38,7 @@ func TestReader_CommittedOffsetRemoved(t *testing.T) {
 			if err := s.Groups().Commit(t.Context(), "g", []oncelog.OffsetCommit{oncelog.OffsetOf(partition(0), 2)}, oncelog.CommitOptions{}); err != nil {
 				t.Fatal(err)
 			}
-			l, err := s.Partition(partition(0))
+			l, err := owner.Inside(s).Log(partition(0))
 			if err == nil {
 				_, err = l.DeleteRecords(t.Context(), 6)
 			}
@@ -83,7 +84,7 @@ func TestReader_Overtaken(t *testing.T) {
 	}
 	mustAppend(t, s, partition(0), "1")
 	mustAppend(t, s, partition(0), "2")
-	l, err := s.Partition(partition(0))
+	l, err := owner.Inside(s).Log(partition(0))
 	if err == nil {
 		_, err = l.DeleteRecords(t.Context(), 2)
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 )
 
 // readsOfAll has every way to read, as a function that takes n records.
@@ -47,7 +48,7 @@ func quietStore(t *testing.T, partitions, segments int) *oncelog.Store {
 	for i := range partitions {
 		for range segments {
 			mustAppend(t, s, partition(i), strings.Repeat("x", 100))
-			check(must(s.Partition(partition(i))).Roll())
+			check(must(owner.Inside(s).Log(partition(i))).Roll())
 		}
 	}
 	return s
@@ -79,7 +80,7 @@ func TestReader_ResetsShareOneFetch(t *testing.T) {
 	const partitions = 40
 	s := quietStore(t, partitions, 2)
 	for i := range partitions {
-		must(must(s.Partition(partition(i))).DeleteRecords(t.Context(), 1))
+		must(must(owner.Inside(s).Log(partition(i))).DeleteRecords(t.Context(), 1))
 	}
 	for name, read := range readsOfAll {
 		r := newReader(t, s, oncelog.ReaderOptions{Topic: "t", Start: oncelog.AtOffset(0), Reset: oncelog.ResetEarliest})
@@ -116,7 +117,7 @@ func TestPoll_ResetFollowsEarlierRecords(t *testing.T) {
 		"created again": func(s *oncelog.Store) { createAgain(t, s, "new") },
 		"deleted records": func(s *oncelog.Store) {
 			mustAppend(t, s, partition(0), "new")
-			must(must(s.Partition(partition(0))).DeleteRecords(t.Context(), 3))
+			must(must(owner.Inside(s).Log(partition(0))).DeleteRecords(t.Context(), 3))
 		},
 	} {
 		var got []string
@@ -126,7 +127,7 @@ func TestPoll_ResetFollowsEarlierRecords(t *testing.T) {
 			}
 		}})
 		mustAppend(t, s, partition(0), "first", "held")
-		check(must(s.Partition(partition(0))).Roll())
+		check(must(owner.Inside(s).Log(partition(0))).Roll())
 		mustAppend(t, s, partition(0), "removed")
 		r := newReader(t, s, oncelog.ReaderOptions{Topic: "t", Reset: oncelog.ResetEarliest})
 		must(r.Poll(t.Context(), 1))

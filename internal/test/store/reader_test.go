@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -40,7 +41,7 @@ func appendValues(t *testing.T, s *oncelog.Store, index int32, values ...string)
 // transaction appends one batch in a transaction and ends it, unless end is "".
 func transaction(t *testing.T, s *oncelog.Store, index int32, id int64, end string, values ...string) {
 	t.Helper()
-	l, err := s.Partition(oncelog.TopicPartition{Topic: "t", Index: index})
+	l, err := owner.Inside(s).Log(oncelog.TopicPartition{Topic: "t", Index: index})
 	if err != nil {
 		t.Fatal(err)
 	}

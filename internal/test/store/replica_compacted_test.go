@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -33,7 +34,7 @@ func TestAppendReplica_Compacted(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer leader.Close(t.Context())
-	from, err := leader.Partition(oncelog.TopicPartition{Topic: "kv"})
+	from, err := owner.Inside(leader).Log(oncelog.TopicPartition{Topic: "kv"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,7 +51,7 @@ func TestAppendReplica_Compacted(t *testing.T) {
 			if err := s.CreateTopic(t.Context(), "kv", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}); err != nil {
 				t.Fatal(err)
 			}
-			l, err := s.Partition(tp)
+			l, err := owner.Inside(s).Log(tp)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -94,7 +95,7 @@ func TestAppendReplica_Compacted(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer again.Close(t.Context())
-			if l, err = again.Partition(tp); err != nil {
+			if l, err = owner.Inside(again).Log(tp); err != nil {
 				t.Fatal(err)
 			}
 			same("after a loss of power", l)

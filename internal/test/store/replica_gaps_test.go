@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -20,7 +21,7 @@ func TestAppendReplica_CompactedRolls(t *testing.T) {
 	}
 	defer leader.Close(t.Context())
 	kv := oncelog.TopicPartition{Topic: "kv"}
-	from, err := leader.Partition(kv)
+	from, err := owner.Inside(leader).Log(kv)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +49,7 @@ func TestAppendReplica_CompactedRolls(t *testing.T) {
 				}
 				rest = rest[n:]
 				for _, tp := range []oncelog.TopicPartition{kv, {Topic: "plain"}} {
-					l, err := s.Partition(tp)
+					l, err := owner.Inside(s).Log(tp)
 					if err != nil {
 						t.Fatal(err)
 					}
@@ -66,7 +67,7 @@ func TestAppendReplica_CompactedRolls(t *testing.T) {
 			}
 			same := func(s *oncelog.Store) {
 				t.Helper()
-				l, err := s.Partition(kv)
+				l, err := owner.Inside(s).Log(kv)
 				if err != nil {
 					t.Fatal(err)
 				}

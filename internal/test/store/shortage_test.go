@@ -13,6 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -85,13 +86,13 @@ func (s *starved) breakPartition() {
 	ctx := s.t.Context()
 	s.disk.SetPlan(faultfs.Plan{Faults: []faultfs.Fault{{Kinds: []faultfs.Kind{faultfs.Sync}, Forever: true, Err: syscall.ENOSPC,
 		Match: func(op faultfs.Op) bool { return strings.Contains(op.Name, "t-0/") }}}})
-	l := must(s.Partition(partition(0)))
+	l := must(owner.Inside(s.Store).Log(partition(0)))
 	if _, err := l.Checkpoint(ctx); err == nil || l.Failed() == nil {
 		s.t.Fatalf("the partition has not failed: %v", err)
 	}
 	s.broken = l
 	s.pass(3 * time.Second)
-	if now, err := s.Partition(partition(0)); now != l {
+	if now, err := owner.Inside(s.Store).Log(partition(0)); now != l {
 		s.t.Fatalf("the store has closed the log after a failed sync: %v", err)
 	}
 }
@@ -276,7 +277,7 @@ func (c *shortageCase) run(t *testing.T, o oncelog.Options, n int, errno syscall
 
 // awaitsReopen reports whether the first partition still has the log that breakPartition has failed.
 func (s *starved) awaitsReopen() bool {
-	l, err := s.Partition(partition(0))
+	l, err := owner.Inside(s.Store).Log(partition(0))
 	return err == nil && l == s.broken
 }
 
@@ -285,7 +286,7 @@ func (s *starved) appendToAll(ctx context.Context) error {
 	for _, info := range s.Topics() {
 		for _, i := range info.Partitions {
 			tp := oncelog.TopicPartition{Topic: info.Name, Index: i}
-			l, err := s.Partition(tp)
+			l, err := owner.Inside(s.Store).Log(tp)
 			if err == nil {
 				err = l.Failed()
 			}

@@ -31,7 +31,7 @@ func TestEventStalled(t *testing.T) {
 			t.Fatal(err)
 		}
 		tp := oncelog.TopicPartition{Topic: "a"}
-		l, err := store.Partition(tp)
+		l, err := owner.Inside(store).Log(tp)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/txn"
@@ -42,7 +43,7 @@ func TestStateTopics_Trimmed(t *testing.T) {
 				for i := range 5 {
 					transact(fmt.Sprint("idle", i), int64(i))
 				}
-				l, err := s.Partition(partition(0)) // so that groups have read nothing that is lost
+				l, err := owner.Inside(s).Log(partition(0)) // so that groups have read nothing that is lost
 				if err == nil {
 					err = l.Await(t.Context(), l.Frontiers().LogEnd, oncelog.DurabilityFsync)
 				}
@@ -59,7 +60,7 @@ func TestStateTopics_Trimmed(t *testing.T) {
 				wantShort := func(s *oncelog.Store) {
 					t.Helper()
 					for _, name := range []string{"__transaction_state", "__consumer_offsets"} {
-						l, err := s.Partition(oncelog.TopicPartition{Topic: name})
+						l, err := owner.Inside(s).Log(oncelog.TopicPartition{Topic: name})
 						if err != nil {
 							t.Fatal(err)
 						}

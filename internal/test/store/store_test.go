@@ -14,6 +14,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -247,7 +248,7 @@ func TestStore_Concurrent(t *testing.T) {
 	if _, err := s.Append(ctx, partition(0), recordsOf(batch.Plain, "x"), oncelog.AppendOptions{}); !errors.Is(err, oncelog.ErrClosed) {
 		t.Errorf("after Close: %v", err)
 	}
-	if _, err := s.Partition(partition(0)); !errors.Is(err, log.ErrClosed) {
+	if _, err := owner.Inside(s).Log(partition(0)); !errors.Is(err, log.ErrClosed) {
 		t.Errorf("after Close: %v", err)
 	}
 }
@@ -319,7 +320,7 @@ func TestAppend_Expect(t *testing.T) {
 	if a, err := expect(recordsOf(batch.Plain, "c"), 2); err != nil || a.BaseOffset != 2 {
 		t.Errorf("got %+v, %v", a, err)
 	}
-	l, err := s.Partition(partition(0))
+	l, err := owner.Inside(s).Log(partition(0))
 	if err != nil {
 		t.Fatal(err)
 	}

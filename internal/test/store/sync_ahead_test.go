@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -49,7 +50,7 @@ func (b *backlog) grow(mebibytes int) {
 }
 
 func (b *backlog) checkpoint() error {
-	l, err := b.store.Partition(partition(0))
+	l, err := owner.Inside(b.store).Log(partition(0))
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -126,7 +127,7 @@ func TestSyncAhead_NotWhenClosingOrForOldBytes(t *testing.T) {
 func TestSyncAhead_EndsWhenACallerWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBacklog(t, oncelog.DurabilityOS)
-		l, err := b.store.Partition(partition(0))
+		l, err := owner.Inside(b.store).Log(partition(0))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/store/kraft"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -44,7 +45,7 @@ func wantTrimmed(t *testing.T, s *oncelog.Store, want ...string) {
 	t.Helper()
 	var got []string
 	for _, info := range s.Topics() {
-		p := must(s.Partition(oncelog.TopicPartition{Topic: info.Name}))
+		p := must(owner.Inside(s).Log(oncelog.TopicPartition{Topic: info.Name}))
 		if must(p.Retain(t.Context())); p.Frontiers().LogStart > 0 {
 			got = append(got, info.Name)
 		}

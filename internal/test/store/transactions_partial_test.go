@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -72,7 +73,7 @@ func TestTransactions_OfTwoDirectories(t *testing.T) {
 				t.Errorf("%s: %v, want a *StateError that is fatal", what, err)
 			}
 		}
-		if l, err := s.Partition(oncelog.TopicPartition{Topic: "orders", Index: 2}); err != nil || len(l.Ongoing()) != 1 {
+		if l, err := owner.Inside(s).Log(oncelog.TopicPartition{Topic: "orders", Index: 2}); err != nil || len(l.Ongoing()) != 1 {
 			t.Errorf("orders-2: %v, want one open transaction", err)
 		}
 		u, held, err := s.Undecided(oncelog.TopicPartition{Topic: "orders", Index: 2})
@@ -160,7 +161,7 @@ func checkLeftOpen(t *testing.T, s *oncelog.Store) {
 			t.Errorf("%+v is taken for hanging", h)
 		}
 	}
-	if l, err := s.Partition(oncelog.TopicPartition{Topic: "orders", Index: 2}); err != nil || len(l.Ongoing()) != 1 {
+	if l, err := owner.Inside(s).Log(oncelog.TopicPartition{Topic: "orders", Index: 2}); err != nil || len(l.Ongoing()) != 1 {
 		t.Errorf("orders-2: %v, want one open transaction", err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
@@ -148,7 +149,7 @@ func TestWriteBack_MorePartitionsThanSlots(t *testing.T) {
 // end.
 func TestSubscribe_LogEndBeforeFlush(t *testing.T) {
 	s := newStore(t, 1, oncelog.Options{FS: oncelog.NewMemFS(), Manual: true, JournalBytes: 1 << 20})
-	l, err := s.Partition(partition(0))
+	l, err := owner.Inside(s).Log(partition(0))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 )
 
 // check opens the store again, lets every writer send its pending batches, and compares the
@@ -55,7 +56,7 @@ func read(store *oncelog.Store, o oncelog.ReaderOptions, do func(*oncelog.Record
 // checkPartition checks that a partition has every record that was acknowledged to a writer, at
 // the acknowledged offset, and no others.
 func (r *run) checkPartition(store *oncelog.Store, tp oncelog.TopicPartition) error {
-	l, err := store.Partition(tp)
+	l, err := owner.Inside(store).Log(tp)
 	if err != nil {
 		return err
 	}

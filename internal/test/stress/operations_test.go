@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/log"
 )
@@ -65,7 +66,7 @@ func fetch(store *oncelog.Store, isolation oncelog.Isolation) error {
 	var requests []oncelog.FetchRequest
 	for range 4 {
 		tp := choose(steady, altered, mapped, cut, moved)
-		l, err := store.Partition(tp)
+		l, err := owner.Inside(store).Log(tp)
 		if err != nil {
 			return err
 		}
@@ -105,7 +106,7 @@ func follow(store *oncelog.Store) error {
 func deleteRecords(store *oncelog.Store) error {
 	ctx, cancel := within()
 	defer cancel()
-	l, err := store.Partition(choose(steady, altered, mapped))
+	l, err := owner.Inside(store).Log(choose(steady, altered, mapped))
 	if err != nil {
 		return err
 	}
@@ -131,7 +132,7 @@ func truncate(store *oncelog.Store) error {
 	if err != nil {
 		return err
 	}
-	l, err := store.Partition(tp)
+	l, err := owner.Inside(store).Log(tp)
 	if err != nil {
 		return err
 	}
@@ -155,7 +156,7 @@ func alter(store *oncelog.Store) error {
 func checkpoint(store *oncelog.Store) error {
 	ctx, cancel := within()
 	defer cancel()
-	l, err := store.Partition(choose(steady, altered, mapped, cut, moved, sent))
+	l, err := owner.Inside(store).Log(choose(steady, altered, mapped, cut, moved, sent))
 	if err != nil {
 		return err
 	}
@@ -181,7 +182,7 @@ func (r *run) reopen(store *oncelog.Store) error {
 	tp := choose(steady, altered, mapped, cut)
 	name := filepath.Join(r.dir, tp.String()) + "/"
 	r.failing.Store(&name)
-	l, err := store.Partition(tp)
+	l, err := owner.Inside(store).Log(tp)
 	if err == nil {
 		_, err = l.Checkpoint(context.Background())
 	}
@@ -196,7 +197,7 @@ func (r *run) reopen(store *oncelog.Store) error {
 		case l.Failed() == nil:
 			return nil
 		}
-		if l, err = store.Partition(tp); err != nil {
+		if l, err = owner.Inside(store).Log(tp); err != nil {
 			return err
 		}
 	}

@@ -11,13 +11,14 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 )
 
 // slowView reads a partition in place from its start, and uses the batches after a pause in which
 // their segment may be sealed, deleted, reopened or closed.
 func slowView(store *oncelog.Store) error {
 	tp := choose(steady, altered, mapped, cut)
-	l, err := store.Partition(tp)
+	l, err := owner.Inside(store).Log(tp)
 	if err != nil {
 		return err
 	}
@@ -54,7 +55,7 @@ func slowView(store *oncelog.Store) error {
 func (r *run) slowSocket(store *oncelog.Store) error {
 	time.Sleep(time.Millisecond)
 	tp := choose(steady, altered, mapped, cut)
-	l, err := store.Partition(tp)
+	l, err := owner.Inside(store).Log(tp)
 	if err != nil {
 		return err
 	}

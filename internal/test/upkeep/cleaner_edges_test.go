@@ -13,6 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
@@ -165,7 +166,7 @@ func TestCompact_PowerLossAfterKill(t *testing.T) {
 	for i, mem := range append(left, killed.CrashClone(vfs.CrashOptions{})) {
 		s, err := oncelog.Open("d", oncelog.Options{FS: mem, Direct: true, Now: r.options.Now})
 		must(t, err)
-		l, err := s.Partition(tp)
+		l, err := owner.Inside(s).Log(tp)
 		must(t, err)
 		f := l.Frontiers()
 		got, err := read(t.Context(), s, oncelog.ReadCommitted)

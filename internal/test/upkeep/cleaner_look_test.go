@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 )
 
 // TestLook_FreeThreadDuringLongRun: a partition that becomes due does not wait for the run of another.
@@ -29,7 +30,7 @@ func TestLook_FreeThreadDuringLongRun(t *testing.T) {
 		_, err = p.SendTo(t.Context(), small, oncelog.Message{Key: []byte("a"), Value: []byte("1")})
 		must(t, err)
 		must(t, p.Close(t.Context()))
-		l, err := r.Partition(small)
+		l, err := owner.Inside(r.Store).Log(small)
 		must(t, err)
 		must(t, l.Roll())
 		time.Sleep(3 * time.Minute)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/fsck"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
@@ -91,7 +92,7 @@ func (r *rig) restart() {
 
 func (r *rig) log() *log.Log {
 	r.t.Helper()
-	l, err := r.Partition(tp)
+	l, err := owner.Inside(r.Store).Log(tp)
 	must(r.t, err)
 	return l
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -266,7 +267,7 @@ func TestCompact_KafkasDirectory(t *testing.T) {
 		if must(t, err); res.Rounds == 0 || len(before) == 0 || !slices.Equal(table(topic), before) {
 			t.Fatalf("%s: %+v; the table is %v, was %v", topic, res, table(topic), before)
 		}
-		l, err := s.Partition(p)
+		l, err := owner.Inside(s).Log(p)
 		must(t, errors.Join(err, l.Check(t.Context())))
 	}
 }

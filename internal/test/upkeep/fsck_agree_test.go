@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/fsck"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/store/datadir"
@@ -125,7 +126,7 @@ func (d *directory) recover() (r recovery) {
 		return recovery{refused: err}
 	}
 	d.ok(err)
-	l, err := s.Partition(d.tp)
+	l, err := owner.Inside(s).Log(d.tp)
 	if r.refused = err; err == nil {
 		r.start, r.end = l.LocalStart(), l.Frontiers().LogEnd
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
@@ -88,7 +89,7 @@ func TestRefused_GoodCopyOnFullDisk(t *testing.T) {
 		d.putBack(r.files)
 		d.mem.SetCapacity(d.mem.Used())
 		s = d.open(oncelog.Options{})
-		_, err := s.Partition(d.tp)
+		_, err := owner.Inside(s).Log(d.tp)
 		d.ok(errors.Join(err, s.Close(t.Context())))
 	}
 }

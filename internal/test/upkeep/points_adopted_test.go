@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/log"
@@ -21,7 +22,7 @@ func local(t *testing.T, s *oncelog.Store) (lines []string) {
 		}
 		lines = append(lines, fmt.Sprintf("%+v", topic))
 		for _, index := range topic.Partitions {
-			l, err := s.Partition(oncelog.TopicPartition{Topic: topic.Name, Index: index})
+			l, err := owner.Inside(s).Log(oncelog.TopicPartition{Topic: topic.Name, Index: index})
 			must(t, err)
 			at := l.Frontiers()
 			first, err := l.Read(at.LogStart, log.ReadOptions{})

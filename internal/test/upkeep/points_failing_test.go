@@ -56,7 +56,7 @@ func TestWrite_ErasureWaitsForAPoint(t *testing.T) {
 	}
 	s.restart()
 	s.fill(orders, 4<<10, 512)
-	l, err := s.Partition(orders)
+	l, err := owner.Inside(s.Store).Log(orders)
 	must(t, err)
 	point := owner.Inside(l).BeginCopy()
 	_, err = l.DeleteRecords(ctx, -1)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/log"
@@ -144,7 +145,7 @@ func (s *store) partition() *oncelog.Partition {
 
 // table returns a table that follows the state topic of the store.
 func (s *store) table() *tier.Table {
-	return tier.NewTable(func() (*log.Log, error) { return s.Partition(tier.StatePartition) })
+	return tier.NewTable(func() (*log.Log, error) { return owner.Inside(s.Store).Log(tier.StatePartition) })
 }
 
 func (s *store) start() int64 {

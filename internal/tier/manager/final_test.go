@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -158,7 +159,7 @@ func TestFinal_LogWithOtherRecordsIsRefused(t *testing.T) {
 		s.releaseAll()
 		s.linger()
 		w.keeps(objects)
-		if _, err := s.Partition(events); !errors.Is(err, tier.ErrOtherRecords) || !errors.Is(s.add(), oncelog.ErrCorrupt) {
+		if _, err := owner.Inside(s.Store).Log(events); !errors.Is(err, tier.ErrOtherRecords) || !errors.Is(s.add(), oncelog.ErrCorrupt) {
 			t.Errorf("with %d other records the partition has the error %v", count, err)
 		}
 		if p, err := s.Find(events); err == nil {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -171,7 +172,7 @@ func TestLoss_MissingDirectoryNamesTheRepair(t *testing.T) {
 		s := newWorld(t).create()
 		s.close()
 		s.removeDir(tp.String())
-		_, err := s.on(s.fs()).Partition(tp)
+		_, err := owner.Inside(s.on(s.fs()).Store).Log(tp)
 		if !errors.Is(err, oncelog.ErrPartitionMissing) || !strings.Contains(err.Error(), "'oncelog repair' with --tier") {
 			t.Errorf("%s: %v", tp, err)
 		}

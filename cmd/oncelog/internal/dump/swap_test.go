@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -27,7 +28,7 @@ func TestDump_CrashedSwap(t *testing.T) {
 	must(err)
 	defer s.Close(t.Context())
 	must(s.CreateTopic(t.Context(), tp.Topic, oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
-	l, err := s.Partition(tp)
+	l, err := owner.Inside(s).Log(tp)
 	must(err)
 	for i := range 6 {
 		_, err := s.Append(t.Context(), tp, keyed(t, fmt.Sprint(i%2)), oncelog.AppendOptions{})

@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -54,7 +55,7 @@ func (c *cleanedStore) open() {
 
 // write adds a segment with the only key.
 func (c *cleanedStore) write() error {
-	l, err := c.Partition(cleanedPartition)
+	l, err := owner.Inside(c.Store).Log(cleanedPartition)
 	if err != nil {
 		return err
 	}
