@@ -46,13 +46,6 @@ func (l *Log) FirstOngoing() (first storage.OngoingTxn, open bool) {
 	return first, false
 }
 
-// HasOngoing reports whether the producer has an ongoing transaction in this log with this epoch.
-func (l *Log) HasOngoing(p batch.Producer) bool {
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
-	return l.table.HasOngoing(p)
-}
-
 // Guard returns the value for AppendOptions.Guard, which a transaction's first batch in this log needs. Get the
 // guard, have the coordinator confirm that the partition belongs to the transaction, and then append. Any
 // transactional batch or marker of the producer invalidates the guard, so the append fails if the transaction

@@ -78,23 +78,6 @@ func (l *Log) recover(ctx context.Context) (Recovery, error) {
 	return r, err
 }
 
-// WritePieces writes what journal and write buffer of a crashed store have of the log into
-// its segments. Recover does that too. A store does it for all its logs before it recovers
-// the first, because what Recover writes again may take the space that this needs.
-//
-// Deprecated: only a store needs this.
-func (l *Log) WritePieces() error {
-	l.maintainMu.Lock()
-	defer l.maintainMu.Unlock()
-	if l.loader == nil {
-		return nil
-	}
-	if err := l.loader.lockDir(); err != nil {
-		return err
-	}
-	return l.loader.writePieces()
-}
-
 // Prepare runs the steps of Recover that cannot do without space, and that free the space which was allocated in
 // advance. A store does that for all its logs before any of them writes derived files. Recover returns the same
 // error, unless it succeeds in writing the pieces.

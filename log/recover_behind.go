@@ -30,7 +30,7 @@ const (
 	deferData
 )
 
-// Defer lets Recover leave syncs for later. The store calls it before WritePieces. served is set
+// Defer lets Recover leave syncs for later. The store calls it before Prepare. served is set
 // if the last store was neither opening nor closing when it ended, and sameBoot if the machine has
 // not stopped since and the store has the same level. Afterwards the store settles the log if it is
 // Unsettled, and makes a checkpoint if it is Postponed.

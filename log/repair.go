@@ -5,15 +5,10 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/logscan/repair"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/log/storage"
 )
-
-// KeptPrefix is the start of the name of the directory, inside that of a partition, in which a
-// repair saves what it replaces or removes. The time in ms follows.
-const KeptPrefix = logscan.KeptPrefix
 
 // RepairKind is the kind of a RepairStep.
 type RepairKind = storage.RepairKind
@@ -86,43 +81,6 @@ func PlanRepair(ctx context.Context, o Options, ro RepairOptions) (*RepairPlan, 
 	return p.Plan(ctx, ro)
 }
 
-// PlanNames returns a plan that renames segment files whose names have been swapped, or nil if there are none.
-// Apply it before PlanRepair and before anything else writes to a segment, because other damage can be found
-// only if the names are right.
-func PlanNames(ctx context.Context, o Options) (*RepairPlan, error) {
-	p, err := o.repaired()
-	if err != nil {
-		return nil, err
-	}
-	return p.PlanNames(ctx)
-}
-
-// RestoreTopicID writes o.TopicID to the partition.metadata of a partition. It returns the
-// directory with a copy of the old file.
-//
-// Deprecated: only a store needs this.
-func RestoreTopicID(ctx context.Context, o Options, reason string) (kept string, err error) {
-	p, err := o.repaired()
-	if err != nil {
-		return "", err
-	}
-	return p.RestoreTopicID(ctx, reason)
-}
-
-// SettlePieces writes the parts of a log that are in the journal and the write buffer to its
-// segments and syncs them. That is the first step of recovery. If it is interrupted, it can be
-// repeated.
-//
-// Deprecated: only a store needs this.
-func SettlePieces(o Options) error { return o.changeAtRest(repair.Partition.Settle) }
-
-// Vouch prepares a log for a recovery point at its end. Indexes below the recovery point are
-// trusted, so Vouch removes those that may be older than their segment. They are rebuilt when
-// the log is opened.
-//
-// Deprecated: only a store needs this.
-func Vouch(o Options) error { return o.changeAtRest(repair.Partition.Vouch) }
-
 // repaired describes the log for a repair. Outside a store, the repair locks the directory when it changes files.
 func (o Options) repaired() (repair.Partition, error) {
 	source, _, err := o.storedSource()
@@ -146,20 +104,4 @@ func (o Options) repaired() (repair.Partition, error) {
 		return sync.OnceValue(lock.Release), nil
 	}
 	return p, nil
-}
-
-// changeAtRest calls change with the directory locked.
-func (o Options) changeAtRest(change func(repair.Partition) error) error {
-	p, err := o.repaired()
-	if err != nil {
-		return err
-	}
-	if p.Lock == nil {
-		return change(p)
-	}
-	unlock, err := p.Lock()
-	if err != nil {
-		return err
-	}
-	return errors.Join(change(p), unlock())
 }
