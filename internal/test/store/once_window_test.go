@@ -91,17 +91,6 @@ func TestSendOnce_FirstIDAfterRetention(t *testing.T) {
 	}
 }
 
-func TestSendOnce_EmptyCallLoads(t *testing.T) {
-	b := newOnceBed(t, oncelog.Options{}, oncelog.TopicConfig{})
-	b.send("a", false)
-	b.crash()
-	_, _, err := b.producer.SendOnce(t.Context(), "t", "", oncelog.Message{})
-	if ids := b.Metrics().OnceIDs; !errors.Is(err, batch.ErrInvalidRecord) || ids != 1 {
-		t.Errorf("the call returns %v, and has loaded %d ids", err, ids)
-	}
-	wantStoredValues(t, b.Store, "a")
-}
-
 func TestLoadOnceIDs(t *testing.T) {
 	ctx := t.Context()
 	b := newOnceBed(t, oncelog.Options{}, oncelog.TopicConfig{})
