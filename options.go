@@ -249,7 +249,9 @@ func invalidOption(err error) error {
 func (o Options) catalog(dir string, files *segment.Files, ages *clock.Clock) catalog.Options {
 	return catalog.Options{
 		Dir:      dir,
-		Log:      log.Options{BacklogBytesMax: o.BacklogBytesMax, FS: o.FS, Files: files, Now: o.Now, Clock: ages, Logger: o.Logger},
+		Log:      log.Options{BacklogBytesMax: o.BacklogBytesMax, FS: o.FS, Now: o.Now, Logger: o.Logger},
+		Files:    files,
+		Clock:    ages,
 		ReadOnly: o.ReadOnly, Durability: o.Durability, SegmentBytes: o.SegmentBytes,
 		ProducerExpiration: o.ProducerExpiration, ProducersMax: o.ProducersMax,
 		Direct: o.Direct, AcceptForeign: o.AcceptForeign, MetadataDir: o.MetadataDir, MemoryBytes: o.MemoryBytes, JournalBytes: o.JournalBytes, TailBytes: o.TailBytes,

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -92,7 +93,8 @@ func scaleSegments(ctx context.Context, m *scaleMeter, n int) error {
 		return err
 	}
 	return m.measure("verify", n, n, func() error {
-		o := log.Options{FS: m.files, Dir: filepath.Join(dir, topicName+"-0"), Partition: tp, Clean: true}
+		o := log.Options{FS: m.files, Dir: filepath.Join(dir, topicName+"-0"), Partition: tp}
+		owner.Inside(&o).Host().Clean = true
 		report, err := log.Verify(ctx, o, log.VerifyOptions{})
 		return errors.Join(err, report.Err())
 	})

@@ -197,7 +197,7 @@ func TestAdvance_GivenBackDuringAppends(t *testing.T) {
 		ended.Store(true)
 		giving.Wait()
 		b.reopen()
-		b.o.Points, b.o.Clean = Points{}, false // Recovery then checks every batch.
+		b.o.host.Points, b.o.host.Clean = Points{}, false // Recovery then checks every batch.
 		succeed(t, b.l.Abandon())
 		b.open()
 		if end := b.l.Frontiers().LogEnd; end != batches {

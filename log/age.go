@@ -30,7 +30,7 @@ func (l *Log) restoreModified(s *segment.Segment, t time.Time) { _ = l.setModifi
 // point, because a power loss may have taken the time of their last write.
 func (p *loader) restoreTimes() {
 	l := p.log
-	isUnchanged := len(p.plan.Cuts) == 0 && (l.o.Clean || p.pace == deferMetadata)
+	isUnchanged := len(p.plan.Cuts) == 0 && (l.o.host.Clean || p.pace == deferMetadata)
 	if isUnchanged {
 		return
 	}
@@ -77,7 +77,7 @@ func (p *loader) activeSince() int64 {
 	if w.End.Pos == 0 || modified.IsZero() { // Only the journal may have had the segment.
 		return now
 	}
-	written := modified.Add(l.o.Clock.Correction()).UnixMilli()
+	written := modified.Add(l.o.host.Clock.Correction()).UnixMilli()
 	age := max(l.config.Load().SegmentAge.Milliseconds(), 1)
 	return min(written-written%age, now)
 }

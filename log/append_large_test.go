@@ -91,7 +91,7 @@ func TestLargeWrite_DoesNotDelayErasure(t *testing.T) {
 		b, finish := hangLargeWrite(t)
 		succeed(t, inside{b.l}.ReleaseSlots())
 		succeed(t, finish())
-		if inUse, err := b.o.Backing.(*room).Close(); inUse || err != nil {
+		if inUse, err := b.o.host.Backing.(*room).Close(); inUse || err != nil {
 			t.Errorf("closing the mapped file returned %v, and a slot was still in use: %v", err, inUse)
 		}
 	})

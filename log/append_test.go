@@ -29,7 +29,7 @@ func TestAppendMarker_RepeatedAfterNoWait(t *testing.T) {
 		if f := b.l.Frontiers(); f.Durable <= first.LastOffset {
 			t.Errorf("answered at %+v, the marker is at %d", f, first.LastOffset)
 		}
-		if b.o.Backing != nil {
+		if b.o.host.Backing != nil {
 			return // a store restores what the journal holds
 		}
 		b.fs = b.fs.(*vfs.Mem).CrashClone(vfs.CrashOptions{})

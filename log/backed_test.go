@@ -21,9 +21,8 @@ func newRoom(t testing.TB, fs vfs.FS, memory, journal int64, manual bool) *room 
 	return &room{wal.NewManager(wal.Options{FS: fs, Dir: dir, MemoryBytes: memory, MappedBytes: 256 << 10, JournalBytes: journal, Manual: manual})}
 }
 
-func (r *room) Writer(level Durability) (*wal.Writer, error) {
+func (r *room) Writer(fsync bool) (*wal.Writer, error) {
 	inUse := func() error { return nil }
-	fsync := level == DurabilityFsync
 	var err error
 	if fsync {
 		err = r.StartJournal([16]byte{}, inUse)
@@ -51,7 +50,7 @@ func (b *bed) backBy(r *room) {
 		b.t.Fatal(err)
 	}
 	w := NewWorkers(1)
-	b.o.Workers, b.o.Backing, b.o.Events, b.o.Files = w, r, nil, segment.NewFiles(100, 100)
+	b.o.Workers, b.o.host.Backing, b.o.Events, b.o.host.Files = w, r, nil, segment.NewFiles(100, 100)
 	b.open()
 	b.t.Cleanup(func() {
 		w.Close()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -18,7 +19,8 @@ import (
 func diskBed(t testing.TB, c Config) *bed {
 	t.Helper()
 	b := &bed{t: t, fs: vfs.Machine(), now: time.UnixMilli(1_700_000_000_000)}
-	b.o = Options{Dir: t.TempDir(), Partition: topic.Partition{Topic: "t"}, Config: c, OwnOnly: true, Now: func() time.Time { return b.now }}
+	b.o = Options{Dir: t.TempDir(), Partition: topic.Partition{Topic: "t"}, Config: c, Now: func() time.Time { return b.now },
+		host: loghost.Options{OwnOnly: true}}
 	b.open()
 	t.Cleanup(func() { _ = b.l.Abandon() })
 	return b

@@ -221,9 +221,9 @@ func (l *Log) unwritten(op string, cause error) error {
 // maintainMu.
 func (l *Log) points() Points {
 	l.maintainMu.AssertHeld()
-	p := Points{RecoveryPoint: l.recoveryPoint, LogStart: l.removal.startToRecord(l.recoveryPoint), HighWatermark: l.front.HighWatermark(), Listed: l.o.Points.Listed || l.isTiered.Load()}
-	if !l.life.is(stageOpened) && !l.o.Clean { // the loaded files may not be synced
-		p.RecoveryPoint = min(p.RecoveryPoint, l.o.Points.RecoveryPoint)
+	p := Points{RecoveryPoint: l.recoveryPoint, LogStart: l.removal.startToRecord(l.recoveryPoint), HighWatermark: l.front.HighWatermark(), Listed: l.o.host.Points.Listed || l.isTiered.Load()}
+	if !l.life.is(stageOpened) && !l.o.host.Clean { // the loaded files may not be synced
+		p.RecoveryPoint = min(p.RecoveryPoint, l.o.host.Points.RecoveryPoint)
 	}
 	return p
 }

@@ -33,7 +33,7 @@ func TestPoints_BeforeRecovery(t *testing.T) {
 			}
 		}
 		_ = b.l.Abandon()
-		b.o.Clean, b.o.ReadOnly, b.o.Points = c.clean, c.readOnly, Points{RecoveryPoint: c.point}
+		b.o.host.Clean, b.o.ReadOnly, b.o.host.Points = c.clean, c.readOnly, Points{RecoveryPoint: c.point}
 		l, err := Load(b.o)
 		if err != nil {
 			t.Fatal(err)
@@ -60,7 +60,7 @@ func TestCheckpoint_RolledSegmentPartlyInJournal(t *testing.T) {
 	}
 	b := newDirectBed(t, Config{})
 	r := newRoom(t, b.fs, 8<<20, 1<<20, true)
-	b.o.Workers, b.o.Backing, b.o.Files = ManualWorkers(), r, segment.NewFiles(100, 100)
+	b.o.Workers, b.o.host.Backing, b.o.host.Files = ManualWorkers(), r, segment.NewFiles(100, 100)
 	b.reopen()
 	b.append(transactional(batch.Producer{ID: 7}, 0, 2))
 	held := b.mark(batch.Producer{ID: 7}, false).LastOffset + 1
@@ -74,7 +74,7 @@ func TestCheckpoint_RolledSegmentPartlyInJournal(t *testing.T) {
 	b.crash(points)
 	_, err = r.Manager.Close()
 	must(err)
-	b.o.Workers, b.o.Backing, b.o.Journaled = nil, nil, true // and the journal is empty
+	b.o.Workers, b.o.host.Backing, b.o.host.Journaled = nil, nil, true // and the journal is empty
 	b.open()
 	if f := b.l.Frontiers(); f.LogEnd != held {
 		t.Errorf("the log ends at %d, want %d", f.LogEnd, held)

@@ -23,7 +23,7 @@ func TestLog_Concurrent(t *testing.T) {
 	for _, level := range []Durability{DurabilityOS, DurabilityFsync} {
 		t.Run(level.String(), func(t *testing.T) {
 			b := newDirectBed(t, Config{Durability: level, SegmentBytes: 8 << 10, IndexIntervalBytes: 512})
-			b.o.Workers, b.o.Files = NewWorkers(2), segment.NewFiles(3, 2)
+			b.o.Workers, b.o.host.Files = NewWorkers(2), segment.NewFiles(3, 2)
 			b.o.Events = nil
 			b.reopen()
 			const writers, each, records = 8, 150, 3

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -96,7 +97,7 @@ func (c *Copy) Write(ctx context.Context, to CopyOptions) (Copied, error) {
 	}
 	c.to = to
 	c.made = Copied{Points: Points{RecoveryPoint: c.at.HighWatermark, LogStart: c.at.LogStart, HighWatermark: c.at.HighWatermark,
-		Listed: c.log.o.Points.Listed || c.log.isTiered.Load()}}
+		Listed: c.log.o.host.Points.Listed || c.log.isTiered.Load()}}
 	err := c.producers()
 	if err == nil {
 		err = c.segments(ctx)
@@ -301,10 +302,8 @@ func copyHead(ctx context.Context, fsys vfs.FS, path string, from vfs.File, size
 // it. That writes the producer snapshot at its end, and verifies that the copy can be opened.
 func (c *Copy) finish(ctx context.Context) error {
 	o := c.log.o
-	copied, err := Load(Options{
-		FS: c.to.FS, Dir: c.to.Dir, Partition: o.Partition, Config: c.log.Config(), Points: c.made.Points,
-		OwnOnly: c.log.gapless(), TopicID: o.TopicID, Now: o.Now, isCopy: true,
-	})
+	copied, err := Load(Options{FS: c.to.FS, Dir: c.to.Dir, Partition: o.Partition, Config: c.log.Config(), Now: o.Now, isCopy: true,
+		host: loghost.Options{Points: c.made.Points, OwnOnly: c.log.gapless(), TopicID: o.host.TopicID}})
 	if err != nil {
 		return err
 	}

@@ -62,7 +62,7 @@ func TestCopy_ProducersBelowLogStart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.o.Dir, b.o.Points, b.o.Clean = "copy", made.Points, true
+	b.o.Dir, b.o.host.Points, b.o.host.Clean = "copy", made.Points, true
 	b.open()
 	if f := b.l.Frontiers(); f.LogStart != 3 || f.LogEnd != 3 {
 		t.Errorf("the copy has %+v, want 3 to 3", f)
@@ -97,7 +97,7 @@ func TestCopy_EpochsBesideDeletion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.o.Dir, b.o.Points, b.o.Clean = "copy", made.Points, true
+	b.o.Dir, b.o.host.Points, b.o.host.Clean = "copy", made.Points, true
 	b.open()
 	if got, want := b.l.Epochs(), []checkpoint.EpochEntry{{Epoch: 1, Start: 0}, {Epoch: 2, Start: 3}}; !slices.Equal(got, want) {
 		t.Errorf("the copy has the epochs %+v, want %+v", got, want)

@@ -21,8 +21,8 @@ func TestAppend_NoDescriptorLeft(t *testing.T) {
 			_, err := b.l.Close(t.Context())
 			succeed(t, err)
 			b.o.FS = faults
-			if b.o.Files == nil {
-				b.o.Files = segment.NewFiles(100, 100)
+			if b.o.host.Files == nil {
+				b.o.host.Files = segment.NewFiles(100, 100)
 			}
 			b.open()
 			var acknowledged []int64
@@ -39,7 +39,7 @@ func TestAppend_NoDescriptorLeft(t *testing.T) {
 			for round := range 6 {
 				acknowledged = append(acknowledged, b.append(plain(1, value)).BaseOffset)
 				faults.SetPlan(faultfs.FailFrom(round%3, syscall.EMFILE, faultfs.Open, faultfs.SyncDir))
-				b.o.Files.Relieve(syscall.EMFILE)
+				b.o.host.Files.Relieve(syscall.EMFILE)
 				for range 2 {
 					a, err := b.l.Append(t.Context(), plain(1, value), AppendOptions{})
 					if try(err); err == nil {

@@ -44,7 +44,7 @@ func TestEvents_NoLockHeld(t *testing.T) {
 	go func() {
 		defer close(done)
 		var err error
-		m.o.Points, err = m.points()
+		m.o.host.Points, err = m.points()
 		m.ok(err)
 		l, err = Load(m.o)
 		m.ok(err)

@@ -49,7 +49,7 @@ func TestFreeze_WaitsEnd(t *testing.T) {
 			if err := b.l.Truncate(ctx, 1); !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("a truncation whose context ended: %v", err)
 			}
-			if err := b.l.Check(ctx); b.o.Backing != nil && !errors.Is(err, context.DeadlineExceeded) {
+			if err := b.l.Check(ctx); b.o.host.Backing != nil && !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("a check whose context ended: %v", err)
 			}
 			if err := b.l.Abandon(); err != nil {

@@ -18,10 +18,12 @@ import (
 // These types have the operations that only this module may call. owner.Inside returns them.
 type (
 	inside        struct{ Of *Log }
+	optionsInside struct{ Of *Options }
 	workersInside struct{ Of *Workers }
 	fetchedInside struct{ Of *Fetched }
 
 	access        = owner.Access[inside]
+	optionsAccess = owner.Access[optionsInside]
 	workersAccess = owner.Access[workersInside]
 	fetchedAccess = owner.Access[fetchedInside]
 )
@@ -108,7 +110,7 @@ func (in inside) Found() leaderepoch.Found {
 	if e, ok := l.epochs.Latest(); ok {
 		f.Latest = e.Epoch
 	}
-	f.Greatest, f.Cut = f.Latest, f.End < max(l.o.Points.RecoveryPoint, l.o.Points.HighWatermark)
+	f.Greatest, f.Cut = f.Latest, f.End < max(l.o.host.Points.RecoveryPoint, l.o.host.Points.HighWatermark)
 	if p := l.loader; p != nil {
 		for _, e := range p.plan.Epochs.Entries {
 			f.Greatest = max(f.Greatest, e.Epoch)

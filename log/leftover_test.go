@@ -20,7 +20,7 @@ func TestRecover_LeftoverSegment(t *testing.T) {
 				m.ok(m.checkpoint())
 				m.ok(m.appendMany(30))
 				m.kill()
-				m.o.OwnOnly = own
+				m.o.host.OwnOnly = own
 				segments := m.names(".log")
 				if len(segments) < 4 {
 					t.Fatalf("%d segments", len(segments))

@@ -162,7 +162,7 @@ func isTemporary(err error) bool {
 // be repeated because idle files were synced and closed. The caller must not hold a lock
 // of a log.
 func (l *Log) mayReopen(err error) bool {
-	return vfs.IsOutOfFiles(err) && l.o.Files.SyncAndClose(err)
+	return vfs.IsOutOfFiles(err) && l.o.host.Files.SyncAndClose(err)
 }
 
 // wrapOutcomeUnknown returns ErrOutcomeUnknown with the cause, for an append whose write or wait

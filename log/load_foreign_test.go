@@ -38,7 +38,7 @@ func foreign(t *testing.T, segments map[int64][]batch.Batch) *machine {
 	for name := range m.files() {
 		m.remove(name)
 	}
-	m.o.OwnOnly = false
+	m.o.host.OwnOnly = false
 	for base, batches := range segments {
 		var content []byte
 		for _, b := range batches {

@@ -19,7 +19,7 @@ func TestLoad_EndsBelowRecoveryPoint(t *testing.T) {
 		origin := newMachine(t, small)
 		origin.ok(origin.appendMany(33))
 		origin.ok(origin.close())
-		origin.o.OwnOnly = own
+		origin.o.host.OwnOnly = own
 		segments := origin.names(".log")
 		last := segments[len(segments)-1]
 		base, _ := segment.ParseName(last)
@@ -90,7 +90,7 @@ func TestLoad_EvidenceOfLostEnd(t *testing.T) {
 	for _, witness := range []string{"", "high watermark", EpochsName, index + ".index", index + ".timeindex", index + ".txnindex", origin.names(".snapshot")[0]} {
 		for _, own := range []bool{true, false} {
 			m := origin.on(origin.mem.KillClone())
-			m.o.OwnOnly = own
+			m.o.host.OwnOnly = own
 			m.forget(31)
 			m.write(logFile, m.read(logFile)[:kept])
 			for name := range m.files() {
@@ -138,7 +138,7 @@ func TestLoad_NoSegmentLeft(t *testing.T) {
 		m.ok(m.appendMany(5))
 		m.ok(m.checkpoint())
 		m.kill()
-		m.o.OwnOnly = own
+		m.o.host.OwnOnly = own
 		for name := range m.files() {
 			m.remove(name)
 		}

@@ -91,12 +91,12 @@ func (m *machine) readOnly() {
 	m.t.Helper()
 	n := m.on(m.mem)
 	n.o.ReadOnly = true
-	n.o.Clean = false
+	n.o.host.Clean = false
 	if _, err := n.mem.Stat("/clean"); err == nil {
-		n.o.Clean = true
+		n.o.host.Clean = true
 	}
 	var err error
-	n.o.Points, err = n.points()
+	n.o.host.Points, err = n.points()
 	n.ok(err)
 	n.fs.SetPlan(faultfs.FailFrom(0, syscall.EROFS, faultfs.Write, faultfs.Truncate, faultfs.Allocate, faultfs.Sync, faultfs.SyncDir,
 		faultfs.Remove, faultfs.Rename, faultfs.Mkdir))
@@ -311,7 +311,7 @@ func TestLoad_BytesRead(t *testing.T) {
 			m.write(segments[2][:20]+".index", []byte("garbage"))
 		}
 		n := m.on(m.mem.KillClone())
-		n.o.Points, _ = n.points()
+		n.o.host.Points, _ = n.points()
 		bytesRead := int64(0)
 		n.fs.SetPlan(faultfs.Plan{Hook: func(op faultfs.Op) error {
 			if op.Kind == faultfs.Read {
@@ -412,7 +412,7 @@ func TestLoad_FinishesSwap(t *testing.T) {
 			m.ok(m.maintain())
 		}
 		m.kill()
-		m.o.OwnOnly = false
+		m.o.host.OwnOnly = false
 		segments := m.names(".log")
 		base := segments[1][:20]
 		for _, ext := range []string{".log", ".index", ".timeindex", ".txnindex"} {

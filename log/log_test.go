@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -44,8 +45,8 @@ func newDirectBed(t testing.TB, c Config) *bed {
 	if err := mem.Mkdir("d", 0o755); err != nil {
 		t.Fatal(err)
 	}
-	b.o = Options{FS: mem, Dir: "d", Partition: topic.Partition{Topic: "t"}, Config: c, OwnOnly: true,
-		Now: func() time.Time { return b.now }, Events: func(e Event) { b.events = append(b.events, e) }}
+	b.o = Options{FS: mem, Dir: "d", Partition: topic.Partition{Topic: "t"}, Config: c, Now: func() time.Time { return b.now }, Events: func(e Event) { b.events = append(b.events, e) },
+		host: loghost.Options{OwnOnly: true}}
 	b.open()
 	return b
 }
@@ -71,7 +72,7 @@ func (b *bed) reopen() {
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	b.o.Points, b.o.Clean = p, true
+	b.o.host.Points, b.o.host.Clean = p, true
 	b.open()
 }
 

@@ -22,7 +22,7 @@ func (b *bed) crash(points Points) {
 	if err := b.l.Abandon(); err != nil {
 		b.t.Fatal(err)
 	}
-	b.fs, b.o.FS, b.o.Points, b.o.Clean = mem, mem, points, false
+	b.fs, b.o.FS, b.o.host.Points, b.o.host.Clean = mem, mem, points, false
 }
 
 func (b *bed) remove(name string) {
@@ -104,7 +104,7 @@ func TestLoad_LostEpochs(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			b.o.Points, b.o.Clean = p, true
+			b.o.host.Points, b.o.host.Clean = p, true
 		} else {
 			b.crash(b.checkpoint())
 		}
@@ -172,7 +172,7 @@ func TestLoad_TxnIndex(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		b.o.Points, b.o.Clean = points, true
+		b.o.host.Points, b.o.host.Clean = points, true
 		spoil()
 		b.open()
 		if got, err := b.l.Aborted(0, 100); err != nil || !slices.Equal(got, want) {
@@ -229,7 +229,7 @@ func TestLoad_EpochsOlderThanLog(t *testing.T) {
 // before the new log start was recorded. The old records are still there, and keep their epoch.
 func TestLoad_EpochsCutBeforeLogStart(t *testing.T) {
 	b := newDirectBed(t, Config{})
-	b.o.OwnOnly = true
+	b.o.host.OwnOnly = true
 	for range 4 {
 		b.append(plain(3, "value"))
 	}
@@ -241,7 +241,7 @@ func TestLoad_EpochsCutBeforeLogStart(t *testing.T) {
 	if _, err := b.l.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	b.o.Clean, b.o.Points = true, Points{RecoveryPoint: 18}
+	b.o.host.Clean, b.o.host.Points = true, Points{RecoveryPoint: 18}
 	cut := checkpoint.AppendEpochs(nil, []checkpoint.EpochEntry{{Epoch: 1, Start: 15}})
 	if err := vfs.Replace(b.fs, filepath.Join("d", EpochsName), cut); err != nil {
 		t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -42,7 +43,8 @@ func newMachine(t testing.TB, c Config) *machine {
 	t.Helper()
 	m := &machine{t: t, mem: vfs.NewMem(), now: time.UnixMilli(epoch2023 + 100_000)}
 	m.fs = faultfs.New(m.mem, faultfs.Plan{})
-	m.o = Options{FS: m.fs, Dir: "/d", Partition: topic.Partition{Topic: "t"}, Config: c, OwnOnly: true}
+	m.o = Options{FS: m.fs, Dir: "/d", Partition: topic.Partition{Topic: "t"}, Config: c,
+		host: loghost.Options{OwnOnly: true}}
 	m.wire()
 	m.ok(m.mem.Mkdir("/d", 0o755))
 	m.ok(m.mem.SyncDir("/"))
@@ -51,7 +53,7 @@ func newMachine(t testing.TB, c Config) *machine {
 }
 
 func (m *machine) wire() {
-	m.o.FS, m.o.Checkpoints = m.fs, m
+	m.o.FS, m.o.host.Checkpoints = m.fs, m
 	m.o.Now = func() time.Time { return m.now }
 	m.o.Events = func(e Event) { m.events = append(m.events, e) }
 }
@@ -102,11 +104,11 @@ func (m *machine) open() error {
 
 // openOnce removes the clean mark before it recovers the log, as a store does.
 func (m *machine) openOnce() (err error) {
-	if m.o.Points, err = m.points(); err != nil {
+	if m.o.host.Points, err = m.points(); err != nil {
 		return err
 	}
 	_, err = m.fs.Stat("/clean")
-	m.o.Clean = err == nil
+	m.o.host.Clean = err == nil
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -114,7 +116,7 @@ func (m *machine) openOnce() (err error) {
 	if err != nil {
 		return err
 	}
-	if m.o.Clean {
+	if m.o.host.Clean {
 		err = m.fs.Remove("/clean")
 	}
 	// What was read may not be durable yet.

@@ -127,10 +127,10 @@ func (m *machine) sound(clean bool) {
 	m.t.Helper()
 	o := m.o
 	var err error
-	if o.Points, err = m.points(); err != nil {
+	if o.host.Points, err = m.points(); err != nil {
 		m.t.Fatal(err)
 	}
-	o.Clean = clean
+	o.host.Clean = clean
 	report, err := Verify(m.t.Context(), o, VerifyOptions{})
 	if err == nil {
 		err = report.Err()

@@ -114,8 +114,8 @@ func (o Options) withDir(dir string) (Options, error) {
 	if named, err := topic.ParseDir(filepath.Base(o.Dir)); err == nil && o.Partition.Topic == "" {
 		o.Partition = named
 	}
-	if o.Files == nil {
-		o.Files = segment.NewFiles(openSealedMax, openActiveMax).WithWindows(segment.WindowLimits{
+	if o.host.Files == nil {
+		o.host.Files = segment.NewFiles(openSealedMax, openActiveMax).WithWindows(segment.WindowLimits{
 			Count: openWindowsMax, Stride: segment.WindowStride, ReadMin: segment.WindowReadMin})
 	}
 	_, err := o.FS.Stat(filepath.Join(o.Dir, logdir.ManifestName))

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/internal/partition/logdir"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -107,7 +108,7 @@ func TestLoad_CallerWithPointsFreesTheSpare(t *testing.T) {
 		if t.files()[logdir.SpareName] == "" {
 			t.Fatal("the closed log reserves no space")
 		}
-		l, err := loadAndRecover("d", Options{FS: t.mem, Config: t.config, Points: points})
+		l, err := loadAndRecover("d", Options{FS: t.mem, Config: t.config, host: loghost.Options{Points: points}})
 		t.ok(err)
 		t.close(l)
 		if _, found := t.files()[logdir.SpareName]; found {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/partition/logdir"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -60,9 +61,11 @@ func TestOpen_SecondWriterIsRefused(t *testing.T) {
 	eachOpener(t, func(t *lone) {
 		first := t.fill(t.open(), 3)
 		for name, second := range map[string]func() (*Log, error){
-			"Open":             func() (*Log, error) { return Open("d", Options{FS: t.mem}) },
-			"Load":             func() (*Log, error) { return loadAndRecover("d", Options{FS: t.mem}) },
-			"Load with points": func() (*Log, error) { return loadAndRecover("d", Options{FS: t.mem, Points: Points{RecoveryPoint: 1}}) },
+			"Open": func() (*Log, error) { return Open("d", Options{FS: t.mem}) },
+			"Load": func() (*Log, error) { return loadAndRecover("d", Options{FS: t.mem}) },
+			"Load with points": func() (*Log, error) {
+				return loadAndRecover("d", Options{FS: t.mem, host: loghost.Options{Points: Points{RecoveryPoint: 1}}})
+			},
 		} {
 			before := t.files()
 			if _, err := second(); !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), "this process") {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/partition/logdir"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -62,7 +63,7 @@ func TestOpen_AfterAnotherWriter(t *testing.T) {
 func TestLoad_CallerKeepsPoints(t *testing.T) {
 	eachOpener(t, func(t *lone) {
 		points := t.close(t.delete(t.fill(t.open(), 8), 3))
-		l, err := Load(Options{FS: t.mem, Dir: "d", Points: points, Clean: true})
+		l, err := Load(Options{FS: t.mem, Dir: "d", host: loghost.Options{Points: points, Clean: true}})
 		t.ok(err)
 		if r, err := l.Recover(t.Context()); err != nil || r.Unclean {
 			t.Fatalf("Recover after a clean close: %+v, %v", r, err)
@@ -81,7 +82,7 @@ func TestLoad_OlderPointsKeepRecordsDeleted(t *testing.T) {
 		t.delete(t.fill(t.open(), 8), 3)
 		for _, clean := range []bool{true, false} {
 			t.losePower()
-			l, err := loadAndRecover("d", Options{FS: t.mem, Points: old, Clean: clean})
+			l, err := loadAndRecover("d", Options{FS: t.mem, host: loghost.Options{Points: old, Clean: clean}})
 			t.ok(err)
 			t.close(t.want(l, 3, 8))
 		}
@@ -119,7 +120,7 @@ func TestOpen_Mistakes(t *testing.T) {
 		{"store", Options{}, "data directory of a store"},
 		{"d", Options{ReadOnly: true}, "no such file"},
 		{"d", Options{Dir: "e"}, "Options.Dir"},
-		{"d", Options{Clean: true}, "use Load"},
+		{"d", Options{host: loghost.Options{Clean: true}}, "use Load"},
 		{"d", Options{ReadAround: true}, "Options.ReadOnly"},
 		{"d", Options{Workers: &Workers{}}, "NewWorkers"},
 		{"d", Options{Config: Config{Durability: 7}}, "Config.Durability"},

@@ -1,10 +1,8 @@
 package log
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"path/filepath"
 	"time"
@@ -12,11 +10,9 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/clock"
 	"github.com/oncelog/oncelog/internal/basics/units"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
-	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/partition/quorum"
-	"github.com/oncelog/oncelog/internal/partition/segment"
-	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -24,6 +20,8 @@ import (
 // Options configure a log when it is opened. The zero value is right for Open. Most programs set only Config, and
 // perhaps one of the next five fields.
 type Options struct {
+	optionsAccess
+
 	// Config has the durability, the sizes and the retention of the log.
 	Config Config
 	// ReadOnly opens the log without a lock and without changing any file.
@@ -57,94 +55,30 @@ type Options struct {
 	// Now returns the current time. The default is time.Now.
 	Now func() time.Time
 
-	// A program that keeps the points itself sets the next three fields, and calls Load. If any of them is set, the
-	// log stores no points in its directory.
-
-	// Points are the points that were recorded last.
-	Points Points
-	// Clean is set if the log was closed cleanly, so that all of it is on the disk.
-	Clean bool
-	// Checkpoints is called to record the points before a deletion or a truncation takes effect.
-	Checkpoints Checkpoints
-
-	// The next four fields say who has written the log. They allow recovery to recognize more kinds of damage.
-
-	// OwnOnly is set if this package wrote every segment and none was compacted. Then offsets
-	// have no gaps, and a gap is damage.
-	OwnOnly bool
-	// Chained is set if this package wrote every segment since Kafka last compacted the log.
-	// Then each one begins where the one before it ended, also in the log of a compacted
-	// topic, which may have gaps inside of segments. After a crash, a segment that begins
-	// later follows lost records, and is no part of the log.
-	Chained bool
-	// LocalOnly is set if Kafka has no tiered storage for the topic. Then missing segments are
-	// in no remote store.
-	LocalOnly bool
-	// CompactedTo is the offset up to which Kafka compacted the log. It may be unknown if
-	// another program wrote the log; then the batches show whether it was compacted.
-	CompactedTo int64
-
-	// Pieces has the parts of this log that are in the journal and the write buffer of the
-	// store. They are read as if they were in the segment files, and Recover writes them there.
-	//
-	// Deprecated: only a store needs this.
-	Pieces []wal.Piece
-	// References has the large batches that the journal refers to. They were synced in their
-	// segments before.
-	//
-	// Deprecated: only a store needs this.
-	References []Reference
-	// Journaled is set if, after an unclean stop, the journal alone determines the log end:
-	// JournalEnd or the recovery point, whichever is later. Everything after it is cut, even
-	// valid batches.
-	//
-	// Deprecated: only a store needs this.
-	Journaled bool
-	// JournalEnd is the log end that the journal has.
-	//
-	// Deprecated: only a store needs this.
-	JournalEnd int64
-	// Backing is the write buffer and the journal, and requires Workers. Without it, appends go straight into the
-	// segments.
-	//
-	// Deprecated: only a store needs this.
-	Backing Backing
-	// Refusals are those of the log that this one replaces.
-	//
-	// Deprecated: only a store needs this.
-	Refusals producerstate.Refusals
-	// TopicID is the id of the topic in what Backing stores.
-	//
-	// Deprecated: only a store needs this.
-	TopicID [16]byte
-	// Files limits the open segments of several logs.
-	//
-	// Deprecated: only a store needs this.
-	Files *segment.Files
-	// Clock measures ages. The default is a clock that uses Now.
-	//
-	// Deprecated: only a store needs this.
-	Clock *clock.Clock
-
+	host       loghost.Options
 	isCopy     bool // The log is the copy that a store is making of another log.
 	isFromOpen bool
-	diskShare  int64 // The size at which a segment is rolled because its file system is small; 0 if there is none.
+	diskShare  int64       // The size at which a segment is rolled because its file system is small; 0 if there is none.
+	role       quorum.Role // the Backing, if it is that of a member of a cluster
+}
 
-	role    quorum.Role   // the Backing, if it is that of a member of a cluster
-	entries []fs.DirEntry // of SetSource
-	member  bool          // of SetSource
-	dropped bool          // of SetSource
-	reached int64         // of SetSource
-	gaps    *logscan.Gaps // of SetSource; it overrides OwnOnly, Chained, LocalOnly and CompactedTo
+// Host returns the options that only the host of a log sets.
+func (in optionsInside) Host() *loghost.Options { return &in.Of.host }
+
+// With returns a copy of the options that has those of a host.
+func (in optionsInside) With(host loghost.Options) Options {
+	o := *in.Of
+	o.host = host
+	return o
 }
 
 // SetSource sets the options that describe the files of the log.
-//
-// Deprecated: only a store needs this.
-func (o *Options) SetSource(s logscan.Source) {
-	o.FS, o.Dir, o.Partition, o.TopicID, o.Clean, o.Points, o.gaps = s.FS, s.Dir, s.Partition, s.TopicID, s.Clean, s.Points, &s.Gaps
-	o.Pieces, o.References, o.Journaled, o.JournalEnd = s.Pieces, s.References, s.Journaled, s.JournalEnd
-	o.member, o.dropped, o.reached, o.entries = s.Member, s.RunDropped, s.Reached, s.Entries
+func (in optionsInside) SetSource(s logscan.Source) {
+	o, h := in.Of, &in.Of.host
+	o.FS, o.Dir, o.Partition = s.FS, s.Dir, s.Partition
+	h.TopicID, h.Clean, h.Points, h.Gaps = s.TopicID, s.Clean, s.Points, &s.Gaps
+	h.Pieces, h.References, h.Journaled, h.JournalEnd = s.Pieces, s.References, s.Journaled, s.JournalEnd
+	h.Member, h.RunDropped, h.Reached, h.Entries = s.Member, s.RunDropped, s.Reached, s.Entries
 }
 
 func (o Options) withDefaults() Options {
@@ -154,8 +88,8 @@ func (o Options) withDefaults() Options {
 	if !o.ReadOnly {
 		o.FS = vfs.Guard(o.FS)
 	}
-	if o.Clock == nil {
-		o.Clock = clock.New(o.Now)
+	if o.host.Clock == nil {
+		o.host.Clock = clock.New(o.Now)
 	}
 	if o.Now == nil {
 		o.Now = time.Now
@@ -164,7 +98,7 @@ func (o Options) withDefaults() Options {
 		o.Logger = discard
 	}
 	o.Config = o.Config.withDefaults()
-	o.role, _ = o.Backing.(quorum.Role)
+	o.role, _ = o.host.Backing.(quorum.Role)
 	return o
 }
 
@@ -176,8 +110,6 @@ func (o *Options) validateForOpen(dir string) error {
 		err = errors.New("the name of the directory is empty")
 	case o.Dir != "" && filepath.Clean(o.Dir) != filepath.Clean(dir):
 		err = fmt.Errorf("Options.Dir is %s, which is another directory; leave it empty", o.Dir)
-	case o.keepsPoints():
-		err = errors.New("the log stores its own points, so Points, Clean, Checkpoints and the options of a store must be zero; use Load to keep the points yourself")
 	case o.Workers != nil && o.Workers.flushes == nil:
 		err = errors.New("Options.Workers is a zero value; use NewWorkers, ManualWorkers or nil")
 	case o.ReadAround && !o.ReadOnly:
@@ -199,22 +131,21 @@ func (o *Options) name() string {
 
 // source returns what the options say about the files of the log.
 func (o *Options) source() logscan.Source {
-	s := logscan.Source{FS: o.FS, Dir: o.Dir, Partition: o.Partition, TopicID: o.TopicID, Clean: o.Clean, Points: o.Points,
-		Pieces: o.Pieces, References: o.References, Journaled: o.Journaled, JournalEnd: o.JournalEnd,
-		RunDropped: o.dropped, Reached: o.reached, Member: o.member, Entries: o.entries}
+	h := &o.host
+	s := logscan.Source{FS: o.FS, Dir: o.Dir, Partition: o.Partition, TopicID: h.TopicID, Clean: h.Clean, Points: h.Points,
+		Pieces: h.Pieces, References: h.References, Journaled: h.Journaled, JournalEnd: h.JournalEnd,
+		RunDropped: h.RunDropped, Reached: h.Reached, Member: h.Member, Entries: h.Entries}
 	if s.FS == nil {
 		s.FS = vfs.Machine()
 	}
-	if o.gaps != nil {
-		s.Gaps = *o.gaps
+	if h.Gaps != nil {
+		s.Gaps = *h.Gaps
 		return s
 	}
-	s.Gaps = logscan.Gaps{Compacted: o.Config.Compact || o.Partition.Internal(), CompactedTo: o.CompactedTo}
-	s.Gaps.Tiered = !o.OwnOnly && !o.LocalOnly && !s.Gaps.Compacted && o.CompactedTo == 0
-	if o.OwnOnly {
+	s.Gaps.Compacted = o.Config.Compact || o.Partition.Internal()
+	s.Gaps.Tiered = !h.OwnOnly && !s.Gaps.Compacted
+	if h.OwnOnly {
 		s.Gaps.Scope = logscan.GapsNowhere
-	} else if o.Chained {
-		s.Gaps.Scope = logscan.GapsInSegments
 	}
 	return s
 }
@@ -381,16 +312,3 @@ func (d Durability) String() string {
 //
 // [storage.Points] describes the fields: RecoveryPoint, LogStart, HighWatermark, Listed.
 type Points = storage.Points
-
-// Checkpoints makes the points of a log durable, for a program that keeps them itself.
-type Checkpoints interface {
-	// Record returns when the points are durable.
-	Record(ctx context.Context, p storage.TopicPartition, points Points) error
-}
-
-// Reference is a large batch that the commit journal refers to.
-//
-// [storage.Reference] describes the fields: Segment, Pos, First, CRC.
-//
-// Deprecated: only a store needs this.
-type Reference = storage.Reference

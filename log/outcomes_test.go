@@ -88,7 +88,7 @@ func TestRead_LostEntryFarBehind(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			b.o.Points, b.o.Clean = p, true
+			b.o.host.Points, b.o.host.Clean = p, true
 			removed := 0
 			entries, err := b.fs.ReadDir("d")
 			if err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // abandoned returns the options of a log that was not closed after appends of these
@@ -22,7 +23,7 @@ func abandoned(t *testing.T, batches ...batch.Batch) Options {
 		t.Fatal(err)
 	}
 	o := b.o
-	o.Clean, o.Points = false, Points{}
+	o.host.Clean, o.host.Points = false, Points{}
 	return o
 }
 
@@ -47,13 +48,13 @@ func pieceOf(pos, first int64, batches ...batch.Batch) wal.Piece {
 // must be in the segments. If the segments end earlier, the log is damaged, not shorter.
 func TestLoad_SegmentsEndBeforeJournal(t *testing.T) {
 	o := abandoned(t, plain(3, "x"), plain(2, "y"))
-	o.Journaled, o.JournalEnd = true, 7
+	o.host.Journaled, o.host.JournalEnd = true, 7
 	_, err := Load(o)
 	c, ok := errors.AsType[*CorruptionError](err)
 	if !ok || c.Offset != 5 {
 		t.Fatalf("got %v, want damage at offset 5", err)
 	}
-	o.JournalEnd = 5
+	o.host.JournalEnd = 5
 	l, err := Load(o)
 	if err != nil {
 		t.Fatal(err)
@@ -71,7 +72,7 @@ func TestLoad_SegmentsEndBeforeJournal(t *testing.T) {
 // it.
 func TestLoad_BatchesAboveJournalEnd(t *testing.T) {
 	o := abandoned(t, plain(3, "x"), plain(2, "y"))
-	o.Journaled, o.JournalEnd = true, 3
+	o.host.Journaled, o.host.JournalEnd = true, 3
 	l, err := Load(o)
 	if err != nil {
 		t.Fatal(err)
@@ -121,8 +122,8 @@ func TestLoad_BatchOfAnotherProgram(t *testing.T) {
 				t.Fatal(err)
 			}
 			o := o
-			o.Pieces = []wal.Piece{pieceOf(size, 3, stamped(second, 3))}
-			o.Journaled, o.JournalEnd = true, 5
+			o.host.Pieces = []wal.Piece{pieceOf(size, 3, stamped(second, 3))}
+			o.host.Journaled, o.host.JournalEnd = true, 5
 			l, err := Load(o)
 			e, foreign := errors.AsType[*ForeignWriterError](err)
 			if foreign != c.foreign || foreign && (e.Offset != 3 || e.Pos != size) || !foreign && err != nil {
@@ -147,8 +148,8 @@ func TestLoad_BatchOfAnotherProgram(t *testing.T) {
 func TestLoad_EmptySegmentWrittenByAnotherProgram(t *testing.T) {
 	first := plain(3, "x")
 	o := abandoned(t, first)
-	o.Pieces = []wal.Piece{pieceOf(int64(len(first)), 3, stamped(plain(2, "y"), 3))}
-	o.Journaled, o.JournalEnd = true, 5
+	o.host.Pieces = []wal.Piece{pieceOf(int64(len(first)), 3, stamped(plain(2, "y"), 3))}
+	o.host.Journaled, o.host.JournalEnd = true, 5
 	other := stamped(plain(2, "of another program"), 3)
 	for _, there := range [][]byte{nil, make([]byte, len(other)), other[:len(other)-1], other} {
 		f, err := o.FS.OpenFile(o.Dir+"/00000000000000000003.log", os.O_CREATE|os.O_RDWR|os.O_TRUNC, 0o644)
@@ -191,8 +192,8 @@ func TestLoad_ReferenceToLargeBatch(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			o := abandoned(t, c.there...)
-			o.Journaled, o.JournalEnd = true, 3
-			o.References = []Reference{{CRC: large.CRC()}}
+			o.host.Journaled, o.host.JournalEnd = true, 3
+			o.host.References = []storage.Reference{{CRC: large.CRC()}}
 			l, err := Load(o)
 			_, foreign := errors.AsType[*ForeignWriterError](err)
 			if foreign != c.foreign || errors.Is(err, ErrCorrupt) != c.corrupt || (err == nil) != (!c.foreign && !c.corrupt) {

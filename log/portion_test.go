@@ -9,10 +9,12 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // portionBed is a log whose journal flushes only when a caller waits.
@@ -42,7 +44,7 @@ func newPortionBed(t *testing.T, memory int64) *portionBed {
 	}})
 	r := newRoom(t, b.o.FS, memory, 16<<20, true)
 	b.backBy(r)
-	b.o.Files.WithWindows(segment.WindowLimits{Count: 4, Stride: segment.WindowStride, ReadMin: segment.WindowReadMin})
+	b.o.host.Files.WithWindows(segment.WindowLimits{Count: 4, Stride: segment.WindowStride, ReadMin: segment.WindowReadMin})
 	b.journal = r.Journal
 	if err := b.mem.SyncDir("."); err != nil {
 		t.Fatal(err)
@@ -82,16 +84,16 @@ func (b *portionBed) takeOps(fail func(faultfs.Op) error) []faultfs.Op {
 // checkPowerLoss checks that all batches survive a power loss that keeps nothing unsynced.
 func (b *portionBed) checkPowerLoss() {
 	b.t.Helper()
-	after := &bed{t: b.t, o: Options{Dir: b.o.Dir, Partition: b.o.Partition, OwnOnly: true, Journaled: true}}
+	after := &bed{t: b.t, o: Options{Dir: b.o.Dir, Partition: b.o.Partition, host: loghost.Options{OwnOnly: true, Journaled: true}}}
 	after.o.FS = b.mem.CrashClone(vfs.CrashOptions{KeepUnsynced: vfs.KeepNone})
 	r, err := wal.ReadRecovery(after.o.FS, "room", wal.State{Journal: true}, false)
 	if err != nil {
 		b.t.Fatal(err)
 	}
 	defer r.Close()
-	after.o.Pieces, after.o.JournalEnd = r.Pieces(wal.Key{}), r.End(wal.Key{})
+	after.o.host.Pieces, after.o.host.JournalEnd = r.Pieces(wal.Key{}), r.End(wal.Key{})
 	for _, f := range r.References(wal.Key{}) {
-		after.o.References = append(after.o.References, Reference{Segment: f.Segment, Pos: f.Pos, First: f.First, CRC: f.CRC})
+		after.o.host.References = append(after.o.host.References, storage.Reference{Segment: f.Segment, Pos: f.Pos, First: f.First, CRC: f.CRC})
 	}
 	after.open()
 	defer after.l.Abandon()
@@ -257,8 +259,8 @@ func TestPortion_MemoryIsReleased(t *testing.T) {
 
 func TestLoad_SkipsReferencesBelowRecoveryPoint(t *testing.T) {
 	o := abandoned(t, plain(3, "x"), plain(3, "y"))
-	o.Journaled, o.JournalEnd, o.Points.RecoveryPoint = true, 6, 3
-	o.References = []Reference{{CRC: plain(3, "other").CRC()}} // a comparison would fail
+	o.host.Journaled, o.host.JournalEnd, o.host.Points.RecoveryPoint = true, 6, 3
+	o.host.References = []storage.Reference{{CRC: plain(3, "other").CRC()}} // a comparison would fail
 	l, err := Load(o)
 	if err != nil {
 		t.Fatal(err)

@@ -74,7 +74,7 @@ func (l *Log) Guard(p batch.Producer, baseSequence int32, tv2 bool) (g storage.G
 // small steps, so that appends wait only briefly.
 func (l *Log) ExpireProducers() int {
 	idle := l.config.Load().ProducerExpiration
-	total := l.removeProducers(idle, l.o.Clock.SteadyAgo(idle), expiring)
+	total := l.removeProducers(idle, l.o.host.Clock.SteadyAgo(idle), expiring)
 	if total > 0 {
 		l.event(Event{Kind: EventProducersExpired, Count: total})
 	}
@@ -135,7 +135,7 @@ var (
 // appends for a limited number of producers at a time, and returns how many it removed.
 func (l *Log) removeProducers(idle time.Duration, before int64, remove producerRemoval) (total int) {
 	const piece = 1024
-	now := l.o.Clock.Steady()
+	now := l.o.host.Clock.Steady()
 	idleAtLoad := idle.Milliseconds() - l.lived()
 	if l.idle.loadedAt <= before { // Gaps of the clock within this run count in part, as for all other producers.
 		idleAtLoad = 0

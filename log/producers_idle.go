@@ -59,7 +59,7 @@ func (l *Log) collectsProducers() bool {
 func (l *Log) idlePath() string { return filepath.Join(l.o.Dir, segment.IdleName) }
 
 // lived returns the running time since the log was loaded, in ms.
-func (l *Log) lived() int64 { return l.o.Clock.Lived() - l.idle.loadedLived }
+func (l *Log) lived() int64 { return l.o.host.Clock.Lived() - l.idle.loadedLived }
 
 // shortestIdle returns the idle time after which a producer can be removed at the earliest.
 func (l *Log) shortestIdle() time.Duration {
@@ -69,8 +69,8 @@ func (l *Log) shortestIdle() time.Duration {
 // restoreIdleTimes gives the loaded producers their idle times. If the file is unusable, they count as just seen.
 func (p *loader) restoreIdleTimes() {
 	l := p.log
-	l.idle.loadedAt = l.o.Clock.Steady()
-	l.idle.loadedLived = l.o.Clock.Lived()
+	l.idle.loadedAt = l.o.host.Clock.Steady()
+	l.idle.loadedLived = l.o.host.Clock.Lived()
 	if l.o.ReadOnly || !p.plan.Listing.HasIdleTimes {
 		return
 	}
@@ -161,7 +161,7 @@ func (l *Log) saveIdleTimes() {
 
 // encodeIdleTimes returns the content of the file, or nil if no producer is idle.
 func (l *Log) encodeIdleTimes(lived int64) []byte {
-	current := l.o.Clock.SteadySpan()
+	current := l.o.host.Clock.SteadySpan()
 	f := producerstate.NewIdleFile(producerstate.Run{Lived: lived, From: current.From, To: current.To}, l.recoveryPoint)
 	file := f.Header()
 	var piece []byte // so that appends do not wait while the file grows

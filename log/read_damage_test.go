@@ -64,7 +64,7 @@ func (b *bed) closeCleanly() {
 	b.t.Helper()
 	p, err := b.l.Close(b.t.Context())
 	b.ok(err)
-	b.o.Points, b.o.Clean = p, true
+	b.o.host.Points, b.o.host.Clean = p, true
 }
 
 // paths returns the files of a kind, one for each segment.

@@ -15,7 +15,7 @@ import (
 func mappedBed(t *testing.T) *bed {
 	b := newDirectBed(t, Config{Durability: DurabilityOS})
 	b.fs.(*vfs.Mem).SetWindows()
-	b.o.Files = segment.NewFiles(4, 4).WithWindows(segment.WindowLimits{Count: 4, Stride: segment.WindowStride, ReadMin: segment.WindowReadMin})
+	b.o.host.Files = segment.NewFiles(4, 4).WithWindows(segment.WindowLimits{Count: 4, Stride: segment.WindowStride, ReadMin: segment.WindowReadMin})
 	b.reopen()
 	return b
 }

@@ -42,10 +42,10 @@ func TestRead_FlippedIndex(t *testing.T) {
 		batches = append(batches, v)
 	}
 	var err error
-	if b.o.Points, err = b.l.Close(t.Context()); err != nil {
+	if b.o.host.Points, err = b.l.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	b.o.Clean = true
+	b.o.host.Clean = true
 	if n := len(bases(b.l)); n != 2 {
 		t.Fatalf("%d segments", n)
 	}
@@ -63,7 +63,7 @@ func TestRead_FlippedIndex(t *testing.T) {
 			if err := vfs.Replace(b.fs, name, bad); err != nil {
 				t.Fatal(err)
 			}
-			b.o.OwnOnly = bit%2 == 0
+			b.o.host.OwnOnly = bit%2 == 0
 			what := fmt.Sprintf("%s, bit %d of byte %d", name, bit%8, bit/8)
 			// Each with a new index, in which no error was detected yet.
 			for i, want := range batches[:20] {

@@ -110,7 +110,7 @@ func (p *loader) cutFiles() error {
 
 func (p *loader) recover(ctx context.Context) (Recovery, error) {
 	l, r := p.log, &p.result
-	r.Unclean = !l.o.Clean && !p.isAsClosed()
+	r.Unclean = !l.o.host.Clean && !p.isAsClosed()
 	if !p.isCut {
 		p.checkIdle()
 	}
@@ -158,10 +158,10 @@ func (p *loader) forgetShed() error {
 // there already to rewrite.
 func (p *loader) writePieces() error {
 	l := p.log
-	if p.wrote || l.o.Clean || len(p.source.Pieces) == 0 {
+	if p.wrote || l.o.host.Clean || len(p.source.Pieces) == 0 {
 		return nil
 	}
-	written, err := p.source.WritePieces(p.pieces, logscan.WriteOptions{Missing: l.level() == DurabilityOS && !l.o.Journaled, Unsynced: p.pace == deferData})
+	written, err := p.source.WritePieces(p.pieces, logscan.WriteOptions{Missing: l.level() == DurabilityOS && !l.o.host.Journaled, Unsynced: p.pace == deferData})
 	if err == nil {
 		l.useFS(p.source.FS)
 		p.pieces = written
@@ -288,7 +288,7 @@ func (p *loader) makeDurable() error {
 		if p.pace == deferMetadata {
 			l.opening.unindexed = p.lacksIndexes()
 			l.unsyncedNames.Store(0)
-			l.postponed.unsettle(deferredSyncs{length: !l.o.Clean})
+			l.postponed.unsettle(deferredSyncs{length: !l.o.host.Clean})
 			return nil
 		}
 		if p.lacksIndexes() {
@@ -317,10 +317,10 @@ func (p *loader) makeDurable() error {
 		return err
 	}
 	hasRebuilt := len(p.plan.Rebuilt) > 0
-	if !l.o.Clean || hasRebuilt {
+	if !l.o.host.Clean || hasRebuilt {
 		l.unsyncedNames.Add(1)
 	}
-	if (!l.o.Clean && !p.idle) || hasRebuilt {
+	if (!l.o.host.Clean && !p.idle) || hasRebuilt {
 		l.indexed[l.active.Base] = -indexLagMax // The files may have entries of batches that are lost.
 		if _, err := l.writeAllIndexes(l.active); err != nil {
 			return err
@@ -343,14 +343,14 @@ func (p *loader) lacksIndexes() bool {
 // leader epochs that says otherwise must be corrected.
 func (p *loader) isNew() bool {
 	l := p.log
-	return (l.o.Clean || p.idle) && l.opening.end == 0 && (p.plan.Epochs.Err != nil || !l.epochs.IsDirty()) && l.table.Len()+len(l.epochs.Known())+len(p.events)+len(p.plan.Cuts) == 0
+	return (l.o.host.Clean || p.idle) && l.opening.end == 0 && (p.plan.Epochs.Err != nil || !l.epochs.IsDirty()) && l.table.Len()+len(l.epochs.Known())+len(p.events)+len(p.plan.Cuts) == 0
 }
 
 // isAsLeft reports whether all files are there and complete, as a clean stop left them, and
 // recovery has changed nothing.
 func (p *loader) isAsLeft() bool {
 	l := p.log
-	if !l.o.Clean && !p.hasClosedIndexes() || l.unsyncedNames.Load() > 0 || l.epochs.IsDirty() || len(p.events)+len(p.plan.Cuts)+len(p.plan.Walked) != 1 {
+	if !l.o.host.Clean && !p.hasClosedIndexes() || l.unsyncedNames.Load() > 0 || l.epochs.IsDirty() || len(p.events)+len(p.plan.Cuts)+len(p.plan.Walked) != 1 {
 		return false
 	}
 	active := &p.plan.Walked[0].Files
@@ -395,7 +395,7 @@ func (p *loader) checkIdle() {
 // called while memory has all index entries.
 func (p *loader) compareIndexes() {
 	l := p.log
-	if l.o.Clean || l.o.ReadOnly || len(p.plan.Walked) != 1 || l.opening.end != l.o.Points.RecoveryPoint {
+	if l.o.host.Clean || l.o.ReadOnly || len(p.plan.Walked) != 1 || l.opening.end != l.o.host.Points.RecoveryPoint {
 		return
 	}
 	w := &p.plan.Walked[0]

@@ -52,19 +52,19 @@ func (in inside) Defer(served, sameBoot bool) {
 // previous process died during startup or shutdown.
 func (p *loader) choosePace(served, sameBoot bool) pace {
 	o, plan := &p.log.o, p.plan
-	if o.Clean {
+	if o.host.Clean {
 		if len(plan.Walked) == 0 && plan.Offset == 0 { // a new log
 			return deferMetadata
 		}
 		return syncAll
 	}
-	atOS := p.log.level() == DurabilityOS && !o.Journaled
+	atOS := p.log.level() == DurabilityOS && !o.host.Journaled
 	// Only a replica is truncated at DurabilityOS, and no truncation with a Backing leaves the
 	// journal unused. What lies behind the end of the journal is cut whenever it comes back, as
 	// long as the log stays in the journal.
-	safe := served && (atOS || o.Backing != nil)
-	if o.Journaled {
-		safe = o.Backing != nil && p.log.level() == DurabilityFsync
+	safe := served && (atOS || o.host.Backing != nil)
+	if o.host.Journaled {
+		safe = o.host.Backing != nil && p.log.level() == DurabilityFsync
 	}
 	if o.Replicated || !safe {
 		return syncAll
@@ -73,7 +73,7 @@ func (p *loader) choosePace(served, sameBoot bool) pace {
 		return syncAll
 	}
 	torn := slices.ContainsFunc(plan.Cuts, func(c logscan.Cut) bool { return !c.Zeros })
-	if plan.Offset == o.Points.RecoveryPoint && len(plan.Walked) == 1 && len(p.pieces)+len(p.events) == 0 && !torn {
+	if plan.Offset == o.host.Points.RecoveryPoint && len(plan.Walked) == 1 && len(p.pieces)+len(p.events) == 0 && !torn {
 		return deferMetadata
 	}
 	// What the coordinators do at an opening builds on what they find in the state topics.

@@ -178,7 +178,7 @@ func TestRecover_CutsLaterSegments(t *testing.T) {
 		m.ok(m.checkpoint())
 		m.ok(m.appendMany(30))
 		m.kill()
-		m.o.OwnOnly = own
+		m.o.host.OwnOnly = own
 		segments := m.names(".log")
 		if len(segments) < 4 {
 			t.Fatalf("%d segments", len(segments))
@@ -231,7 +231,7 @@ func TestRecover_CutsUnwrittenSpace(t *testing.T) {
 		m := newMachine(t, small)
 		m.ok(m.appendMany(30))
 		m.kill() // with zeros after the last batch
-		m.o.OwnOnly = own
+		m.o.host.OwnOnly = own
 		segments := m.names(".log")
 		last := m.read(segments[len(segments)-1])
 		if last[len(last)-1] != 0 {
@@ -325,7 +325,7 @@ func TestRecover_GapAboveRecoveryPoint(t *testing.T) {
 		m.ok(m.appendMany(30))
 		end := m.end()
 		m.kill()
-		m.o.OwnOnly = own
+		m.o.host.OwnOnly = own
 		segments := m.names(".log")
 		gone, _ := segment.ParseName(segments[2])
 		m.remove(segments[2])
@@ -452,7 +452,7 @@ func TestLoad_IndexesBeyondEnd(t *testing.T) {
 		m.ok(m.appendMany(39))
 		m.ok(m.checkpoint())
 		m.kill()
-		m.o.OwnOnly = own
+		m.o.host.OwnOnly = own
 		m.forget(3) // including two ABORT markers
 		m.write(logFile, m.read(logFile)[:sizeOf(m.batches)])
 		before := m.files()

@@ -108,7 +108,7 @@ func TestAppend_AfterLostFirstBatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	b := newDirectBed(t, Config{})
-	b.o.Refusals, b.o.Dir = m.l.refusalsNow(), "e"
+	b.o.host.Refusals, b.o.Dir = m.l.refusalsNow(), "e"
 	if err := b.fs.Mkdir("e", 0o755); err != nil {
 		t.Fatal(err)
 	}

@@ -44,7 +44,7 @@ func TestLoad_EpochsFileUnreadable(t *testing.T) {
 		t.Fatal(err)
 	}
 	inner := b.fs
-	b.o.Points, b.o.Clean = points, false
+	b.o.host.Points, b.o.host.Clean = points, false
 	b.o.FS = faultfs.New(inner, faultfs.Plan{Hook: func(op faultfs.Op) error {
 		if op.Kind == faultfs.Read && op.Name == "d/"+EpochsName {
 			return syscall.EIO

@@ -33,15 +33,15 @@ func TestRepair_Exchanged(t *testing.T) {
 						if damaged > 0 {
 							d.flipBody(int64(20*i + 6))
 						}
-						d.o.Clean, d.o.Points.RecoveryPoint = point == 100, point
+						d.o.host.Clean, d.o.host.Points.RecoveryPoint = point == 100, point
 						d.exchange(i, j)
 						p := d.repair()
 						if !p.Renames() || len(p.Steps) != 2 || p.Steps[0].File != d.logs[j] || p.Steps[0].First != int64(20*i) || p.LostOffsets() != 0 {
 							t.Errorf("steps %+v", p.Steps)
 						}
 						d.same(values, batches, damaged)
-						if d.reopen(); d.o.Points.RecoveryPoint != 100 {
-							t.Errorf("the log ends at %d", d.o.Points.RecoveryPoint)
+						if d.reopen(); d.o.host.Points.RecoveryPoint != 100 {
+							t.Errorf("the log ends at %d", d.o.host.Points.RecoveryPoint)
 						}
 					})
 				}

@@ -26,7 +26,7 @@ func closedLog(t testing.TB, fill func(b *bed)) *damagedLog {
 		t.Fatal(err)
 	}
 	d := &damagedLog{t: t, mem: b.fs.(*vfs.Mem), o: b.o}
-	d.o.Points, d.o.Clean, d.o.Events = p, true, nil
+	d.o.host.Points, d.o.host.Clean, d.o.Events = p, true, nil
 	entries, err := d.mem.ReadDir(d.o.Dir)
 	d.ok(err)
 	for _, e := range entries {
@@ -77,8 +77,8 @@ func TestRepair_OwnLogLosesAnySegment(t *testing.T) {
 			t.Errorf("segment %d of %d lost: steps %+v", i, n, p.Steps)
 		}
 		d.same(values, batches, lost)
-		if d.o.Points.RecoveryPoint != 100 || d.o.Points.LogStart != 0 {
-			t.Errorf("segment %d of %d lost: points %+v", i, n, d.o.Points)
+		if d.o.host.Points.RecoveryPoint != 100 || d.o.host.Points.LogStart != 0 {
+			t.Errorf("segment %d of %d lost: points %+v", i, n, d.o.host.Points)
 		}
 		l, err := Load(d.readOnly())
 		d.ok(err)
@@ -278,7 +278,7 @@ func TestRepair_NoSpace(t *testing.T) {
 func TestRepair_AfterCrash(t *testing.T) {
 	crashed := func() *damagedLog {
 		d := closedLog(t, fiftyBatches)
-		d.o.Clean, d.o.Points.RecoveryPoint = false, 10
+		d.o.host.Clean, d.o.host.Points.RecoveryPoint = false, 10
 		return d
 	}
 	tear := func(d *damagedLog) {
@@ -298,7 +298,7 @@ func TestRepair_AfterCrash(t *testing.T) {
 		t.Errorf("steps %+v", p.Steps)
 	}
 	d.same(values, batches, 1)
-	if d.o.Points.RecoveryPoint != 100 {
-		t.Errorf("the log ends at %d", d.o.Points.RecoveryPoint)
+	if d.o.host.Points.RecoveryPoint != 100 {
+		t.Errorf("the log ends at %d", d.o.host.Points.RecoveryPoint)
 	}
 }

@@ -148,14 +148,14 @@ func (d *damagedLog) readOnly() Options {
 // reopen recovers the log and closes it cleanly.
 func (d *damagedLog) reopen() {
 	d.t.Helper()
-	d.o.Clean = false
+	d.o.host.Clean = false
 	l, err := Load(d.o)
 	d.ok(err)
 	_, err = l.Recover(d.t.Context())
 	d.ok(err)
-	d.o.Points, err = l.Close(d.t.Context())
+	d.o.host.Points, err = l.Close(d.t.Context())
 	d.ok(err)
-	d.o.Clean = true
+	d.o.host.Clean = true
 }
 
 // damages are the ways to damage a file at a batch in its middle. Each returns how many batches
@@ -239,8 +239,8 @@ func TestRepair_EachDamage(t *testing.T) {
 					return // inside a gap it cannot be known
 				}
 				d.same(values, batches, lost)
-				if !sameEnd(d.o.Points, p) {
-					t.Errorf("the log ends at %d, planned %d", d.o.Points.RecoveryPoint, p.LogEnd)
+				if !sameEnd(d.o.host.Points, p) {
+					t.Errorf("the log ends at %d, planned %d", d.o.host.Points.RecoveryPoint, p.LogEnd)
 				}
 			})
 			tried++
@@ -259,7 +259,7 @@ func eachClean(t *testing.T, do func(short string, fresh func(testing.TB) *damag
 	for _, root := range kafkaRoots(t) {
 		for _, name := range partitionsIn(t, root) {
 			d := newDamaged(t, root, name)
-			if !d.o.Clean || len(d.logs) == 0 || name == "refused-deltas-0" { // the records in refused-deltas-0 have repeated offsets
+			if !d.o.host.Clean || len(d.logs) == 0 || name == "refused-deltas-0" { // the records in refused-deltas-0 have repeated offsets
 				continue
 			}
 			short, err := filepath.Rel(kafkaDir, root)
@@ -288,13 +288,13 @@ func TestRepair_LostSegment(t *testing.T) {
 				for _, extension := range []string{".log", ".index", ".timeindex", ".txnindex"} {
 					d.remove(name + extension)
 				}
-				end := d.o.Points.RecoveryPoint
+				end := d.o.host.Points.RecoveryPoint
 				if p := d.repair(); !p.Needed() && !d.vo.Compacted && !d.o.Partition.Internal() {
 					t.Error("the loss is not found")
 				}
 				d.same(values, batches, lost)
-				if d.o.Points.RecoveryPoint != end {
-					t.Errorf("the log ends at %d, was %d", d.o.Points.RecoveryPoint, end)
+				if d.o.host.Points.RecoveryPoint != end {
+					t.Errorf("the log ends at %d, was %d", d.o.host.Points.RecoveryPoint, end)
 				}
 			})
 			tried++

@@ -30,7 +30,7 @@ const denseEpoch, denseRounds = 1_800_000_000_000, 1200
 
 func newDenseBed(t *testing.T) denseBed {
 	b := denseBed{newDirectBed(t, Config{Durability: DurabilityOS, IndexIntervalBytes: 1}), t}
-	b.o.Files = segment.NewFiles(100, 100)
+	b.o.host.Files = segment.NewFiles(100, 100)
 	b.reopen()
 	b.appendRounds(denseRounds)
 	return b
@@ -191,8 +191,8 @@ func TestIndexes_FilesAreReadOnDemand(t *testing.T) {
 	b.checkpoint()
 	b.checkRound(30)
 	for minute, want := range []int{1, 0} {
-		b.o.Files.CloseIdle(int64(minute+1) * time.Minute.Milliseconds())
-		if n := b.o.Files.Open(); n != want {
+		b.o.host.Files.CloseIdle(int64(minute+1) * time.Minute.Milliseconds())
+		if n := b.o.host.Files.Open(); n != want {
 			t.Errorf("after %d minutes, %d sealed segments are open", minute+1, n)
 		}
 	}
@@ -202,7 +202,7 @@ func TestIndexes_FilesAreReadOnDemand(t *testing.T) {
 // closeIdle lets the log be without a reader for some minutes.
 func (b denseBed) closeIdle() {
 	for minute := range int64(3) {
-		b.o.Files.CloseIdle((minute + 1) * time.Minute.Milliseconds())
+		b.o.host.Files.CloseIdle((minute + 1) * time.Minute.Milliseconds())
 	}
 }
 
@@ -330,7 +330,7 @@ func TestIndexes_FileDamagedUnderOpenLog(t *testing.T) {
 			succeed(t, f.Close())
 			b.checkRounds()
 			for minute := range int64(3) {
-				b.o.Files.CloseIdle(minute * time.Minute.Milliseconds())
+				b.o.host.Files.CloseIdle(minute * time.Minute.Milliseconds())
 			}
 			b.checkRounds()
 			b.checkpoint()
@@ -378,7 +378,7 @@ func TestIndexes_DropDuringAppendsAndReads(t *testing.T) {
 			if _, err := b.l.Checkpoint(t.Context()); err != nil {
 				t.Error(err)
 			}
-			b.o.Files.CloseIdle(i * time.Minute.Milliseconds())
+			b.o.host.Files.CloseIdle(i * time.Minute.Milliseconds())
 		},
 	} {
 		group.Go(func() {
@@ -437,8 +437,8 @@ func TestIndexes_ReadOnlyLogOutlivesItsFiles(t *testing.T) {
 	writer.o.Config.Delete = true
 	writer.reopen()
 	reader := denseBed{&bed{t: t, fs: writer.fs, o: writer.o}, t}
-	reader.o.Points = writer.checkpoint()
-	reader.o.Clean = false
+	reader.o.host.Points = writer.checkpoint()
+	reader.o.host.Clean = false
 	reader.o.ReadOnly = true
 	reader.o.Events = func(e Event) { reader.events = append(reader.events, e) }
 	reader.open()

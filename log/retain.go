@@ -128,7 +128,7 @@ func (l *Log) retained(age time.Duration, bytes int64) (start int64, all bool, e
 	now := l.o.Now().UnixMilli()
 	var cutoff clock.Cutoff
 	if age > 0 {
-		cutoff = l.o.Clock.Cutoff(age)
+		cutoff = l.o.host.Clock.Cutoff(age)
 		l.renewStrayTimes(cutoff)
 	}
 	for i, s := range v.segments {
@@ -181,7 +181,7 @@ func (l *Log) modified(s *segment.Segment) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return info.ModTime().Add(l.o.Clock.Correction()).UnixMilli(), nil
+	return info.ModTime().Add(l.o.host.Clock.Correction()).UnixMilli(), nil
 }
 
 // renewStrayTimes gives the present time to the segments that were last written before the machine had its time. They
@@ -204,7 +204,7 @@ func (l *Log) renewStrayTimes(cutoff clock.Cutoff) {
 
 // touch sets the modification time of a segment to the present.
 func (l *Log) touch(s *segment.Segment) error {
-	return l.setModified(s, time.UnixMilli(l.o.Clock.Now()).Add(-l.o.Clock.Correction()))
+	return l.setModified(s, time.UnixMilli(l.o.host.Clock.Now()).Add(-l.o.host.Clock.Correction()))
 }
 
 // segmentsBelow returns the number of durable segments that are completely below an offset. It

@@ -321,7 +321,7 @@ func TestDeleteRecords_RecordsStartFirst(t *testing.T) {
 	m.ok(m.appendMany(40))
 	m.ok(m.checkpoint())
 	r := &recorder{err: errors.New("no catalog")}
-	m.l.o.Checkpoints = r
+	m.l.o.host.Checkpoints = r
 	before, segments := m.l.Frontiers(), bases(m.l)
 	for range 2 {
 		if _, err := m.l.DeleteRecords(t.Context(), m.end()); !errors.Is(err, r.err) {

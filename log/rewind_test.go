@@ -16,6 +16,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -53,7 +54,7 @@ func TestRewindAndReset_PointsKeptElsewhere(t *testing.T) {
 		wantErr(t, name+" in a data directory", cut(inKafka, t.Context(), 0), ErrOwned)
 		succeed(t, inKafka.Abandon())
 
-		kept, err := loadAndRecover("d", Options{FS: mem, Clean: true})
+		kept, err := loadAndRecover("d", Options{FS: mem, host: loghost.Options{Clean: true}})
 		succeed(t, err)
 		wantErr(t, name+" with the program's points", cut(kept, t.Context(), 0), ErrInvalidOptions)
 		succeed(t, kept.Abandon())

@@ -348,7 +348,7 @@ func TestTruncate_ProducerOfDeletedRecords(t *testing.T) {
 	b := newBed(t, Config{SegmentBytes: 1400, Delete: true})
 	b.o.Replicated = true
 	hook := func() {}
-	b.o.Checkpoints = points(func() error { hook(); return nil })
+	b.o.host.Checkpoints = points(func() error { hook(); return nil })
 	b.reopen()
 	add := func(v batch.Batch) { b.replicate(v, ReplicaOptions{}) }
 	settle := func() { b.l.AdvanceHighWatermark(b.l.Frontiers().LogEnd) }

@@ -207,7 +207,7 @@ func (r *reservedSpace) free(ctx context.Context, d *demand) bool {
 
 // drainMemory empties the journal if it is full, and writes the write buffer to the segments.
 func (l *Log) drainMemory() error {
-	err := l.o.Backing.Unblock()
+	err := l.o.host.Backing.Unblock()
 	l.o.Workers.releaseMemory()
 	return err
 }
@@ -216,7 +216,7 @@ func (l *Log) drainMemory() error {
 // store reserves. It reports whether the journal has room again.
 func (l *Log) freeJournalFor(ctx context.Context, p frontier.Target) bool {
 	return p.Offset <= l.reservedEnd.Load() &&
-		l.finish(ctx, func() error { return l.o.Workers.withReserve(l.o.Backing.Unblock) }) == nil
+		l.finish(ctx, func() error { return l.o.Workers.withReserve(l.o.host.Backing.Unblock) }) == nil
 }
 
 // notifySpace notifies the store that there may be more space.

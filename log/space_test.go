@@ -91,7 +91,7 @@ func TestAppend_FullDisk(t *testing.T) {
 				}
 				if segmentBytes < 1<<20 && maintained {
 					// The points are recorded on another device.
-					m.l.o.Checkpoints = &recorder{}
+					m.l.o.host.Checkpoints = &recorder{}
 					m.start[1] = m.end()
 					start, err := m.l.DeleteRecords(t.Context(), m.end()-20)
 					m.ok(err)
@@ -105,7 +105,7 @@ func TestAppend_FullDisk(t *testing.T) {
 				m.compare()
 			}
 			m.mem.SetCapacity(m.mem.Used() + 1<<20)
-			m.l.o.Checkpoints = m
+			m.l.o.host.Checkpoints = m
 			m.ok(m.appendMany(3))
 			m.compare()
 			m.ok(m.close())

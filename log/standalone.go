@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/logdir"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -39,7 +40,7 @@ type standalone struct {
 	spare atomic.Pointer[logdir.Spare] // set by recovery; nil unless the log reserves space itself
 }
 
-// Record implements Checkpoints.
+// Record implements loghost.Checkpoints.
 func (s *standalone) Record(_ context.Context, _ storage.TopicPartition, p Points) error {
 	return s.write(p, false)
 }
@@ -77,22 +78,22 @@ func (s *standalone) release() error {
 }
 
 // checkpoints returns what makes the points of the log durable, or nil if that is left to the caller.
-func (l *Log) checkpoints() Checkpoints {
+func (l *Log) checkpoints() loghost.Checkpoints {
 	if l.alone.points != nil {
 		return &l.alone
 	}
-	return l.o.Checkpoints
+	return l.o.host.Checkpoints
 }
 
 // isInStore reports whether a store describes the log, and has therefore locked the directory around it.
 func (o *Options) isInStore() bool {
-	return o.gaps != nil || o.isCopy
+	return o.host.Gaps != nil || o.isCopy
 }
 
 // keepsPoints reports whether the caller keeps the points of the log.
 func (o *Options) keepsPoints() bool {
-	hasJournal := o.Backing != nil || o.Journaled || len(o.Pieces) > 0 || len(o.References) > 0
-	return o.isInStore() || hasJournal || o.Checkpoints != nil || o.Clean || o.Points != Points{}
+	hasJournal := o.host.Backing != nil || o.host.Journaled || len(o.host.Pieces) > 0 || len(o.host.References) > 0
+	return o.isInStore() || hasJournal || o.host.Checkpoints != nil || o.host.Clean || o.host.Points != Points{}
 }
 
 // storedSource returns what the options and the stored points say about the files of the log. The file of those
@@ -302,10 +303,10 @@ func (p *loader) checkCommitted() error {
 // recovery point then stays, and the next checkpoint writes the file.
 func (p *loader) leavesToCheckpoint(err error) bool {
 	l := p.log
-	if !vfs.IsFull(err) || p.given.isInStore() || l.o.Backing != nil {
+	if !vfs.IsFull(err) || p.given.isInStore() || l.o.host.Backing != nil {
 		return false
 	}
-	l.recoveryPoint = min(l.recoveryPoint, l.o.Points.RecoveryPoint)
+	l.recoveryPoint = min(l.recoveryPoint, l.o.host.Points.RecoveryPoint)
 	return true
 }
 
@@ -326,7 +327,7 @@ func (p *loader) storePoints(ctx context.Context) error {
 			return nil
 		}
 		return err
-	case file.Points.LogStart <= p.given.Points.LogStart:
+	case file.Points.LogStart <= p.given.host.Points.LogStart:
 		return file.Remove()
 	}
 	// The file has the only record of the log start. The next recovery removes it if the caller has that start by then.

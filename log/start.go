@@ -168,7 +168,7 @@ func commitStarts(moves []*startMove) {
 	for _, m := range moves {
 		if o := &m.log.o; m.start > m.log.front.LogStart() {
 			rising = append(rising, m)
-			starts = append(starts, quorum.LogStart{Key: wal.Key{Topic: o.TopicID, Partition: o.Partition.Index}, Offset: m.start})
+			starts = append(starts, quorum.LogStart{Key: wal.Key{Topic: o.host.TopicID, Partition: o.Partition.Index}, Offset: m.start})
 		}
 	}
 	if len(rising) == 0 {
@@ -191,7 +191,7 @@ func recordStarts(ctx context.Context, moves []*startMove) {
 	if len(moves) == 0 {
 		return
 	}
-	shared, _ := moves[0].log.o.Checkpoints.(sharedCheckpoints)
+	shared, _ := moves[0].log.o.host.Checkpoints.(sharedCheckpoints)
 	if len(moves) == 1 {
 		shared = nil
 	}
@@ -271,7 +271,7 @@ func (m *startMove) finish(ctx context.Context) error {
 	l.epochs.TruncateStart(m.start)
 	// Without the points, only the leader epochs show that the segments below are not lost. Earlier releases do not
 	// read a log's own points, but that is no reason to leave a disk full.
-	if l.o.Checkpoints == nil && l.needsCheckpointFor(m.start) {
+	if l.o.host.Checkpoints == nil && l.needsCheckpointFor(m.start) {
 		err := l.epochs.Write(l.o.FS, l.o.Dir)
 		mayWait := l.alone.points != nil && vfs.IsShortage(err)
 		if err != nil && !mayWait {

@@ -97,7 +97,7 @@ func (l *Log) truncateAt(ctx context.Context, t *truncation) error {
 	}
 	// The journal may have appends from before the partition was reopened. They must be
 	// truncated there too.
-	if l.o.Backing != nil && l.writer.Load() == nil && l.level() == DurabilityFsync {
+	if l.o.host.Backing != nil && l.writer.Load() == nil && l.level() == DurabilityFsync {
 		if err := l.makeWriter(ctx); err != nil {
 			return l.reportError(err)
 		}

@@ -28,7 +28,7 @@ func TestTruncate_FlushWhileItBegins(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			awaited := make(chan error, 1)
-			b.l.o.Checkpoints = points(func() error {
+			b.l.o.host.Checkpoints = points(func() error {
 				go func() { awaited <- b.l.Await(ctx, 2, DurabilityDefault) }()
 				for !b.l.journal().IsFlushed() {
 					runtime.Gosched()

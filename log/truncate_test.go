@@ -168,7 +168,7 @@ func TestTruncateHoldsTheHighWatermark(t *testing.T) {
 		m := follower(t, small, 30)
 		at, end := m.batches[20].BaseOffset(), m.end()
 		m.l.AdvanceHighWatermark(m.batches[10].BaseOffset())
-		m.l.o.Checkpoints = points(func() error {
+		m.l.o.host.Checkpoints = points(func() error {
 			m.l.AdvanceHighWatermark(end)
 			if f := m.l.Frontiers(); f.HighWatermark > at || f.LastStable > f.HighWatermark {
 				t.Errorf("meanwhile: %+v", f)

@@ -49,15 +49,15 @@ func (u *upkeep) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		l.o.Clock.Look()
+		l.o.host.Clock.Look()
 		appended := l.AppendedBytes()
 		if appended-u.lastBytes >= upkeepBytes || time.Since(u.lastRound) >= upkeepInterval {
 			u.lastRound = time.Now()
 			u.lastBytes = appended
 			u.round(ctx)
 		}
-		l.o.Files.SyncAndClose(nil)
-		l.o.Files.CloseIdle(time.Now().UnixMilli())
+		l.o.host.Files.SyncAndClose(nil)
+		l.o.host.Files.CloseIdle(time.Now().UnixMilli())
 		if appended == seen {
 			timer.Reset(upkeepTickIdle)
 		} else {

@@ -101,7 +101,7 @@ func (l *Log) Check(ctx context.Context) error {
 
 func (l *Log) check(ctx context.Context) error {
 	thaw := func() {}
-	if l.o.Backing != nil { // write the write buffer to the files
+	if l.o.host.Backing != nil { // write the write buffer to the files
 		if err := l.freeze(ctx); err != nil {
 			return err
 		}

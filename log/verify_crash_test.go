@@ -15,11 +15,11 @@ func (m *machine) verifyAsLeft() VerifyReport {
 	m.t.Helper()
 	o := m.o
 	var err error
-	if o.Points, err = m.points(); err != nil {
+	if o.host.Points, err = m.points(); err != nil {
 		m.t.Fatal(err)
 	}
 	_, err = m.fs.Stat("/clean")
-	o.Clean = err == nil
+	o.host.Clean = err == nil
 	r, err := Verify(m.t.Context(), o, VerifyOptions{})
 	if err != nil {
 		m.t.Errorf("verify: %v", err)
@@ -92,9 +92,9 @@ func TestVerify_FlippedBitsOwnLog(t *testing.T) {
 	m.ok(m.appendMany(3))
 	m.ok(m.close())
 	o, r := m.o, m.verifyAsLeft()
-	o.Clean = true
+	o.host.Clean = true
 	var err error
-	if o.Points, err = m.points(); err != nil {
+	if o.host.Points, err = m.points(); err != nil {
 		t.Fatal(err)
 	}
 	if r.Segments < 3 || r.Producers == 0 || r.Aborted == 0 || len(m.l.Epochs()) < 2 {

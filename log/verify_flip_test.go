@@ -207,7 +207,7 @@ func TestVerify_FlippedBits(t *testing.T) {
 			o, vo := kafkaPartition(t, root, name)
 			s := readStill(t, vfs.Machine(), o.Dir)
 			flips := logFlips(t, s, 1, 1)
-			if !o.Clean || vo.Compacted || len(flips) == 0 {
+			if !o.host.Clean || vo.Compacted || len(flips) == 0 {
 				continue
 			}
 			if !*everyBit && !slices.Contains(smallFlips, short) {

@@ -50,7 +50,7 @@ func kafkaPartition(t testing.TB, root, name string) (Options, VerifyOptions) {
 	}
 	o := Options{FS: vfs.Machine(), Dir: filepath.Join(root, name), Partition: tp, ReadOnly: true}
 	_, err = os.Stat(filepath.Join(root, checkpoint.CleanShutdownFile))
-	o.Clean = err == nil
+	o.host.Clean = err == nil
 	offsetIn := func(file string) (int64, bool) {
 		b, err := os.ReadFile(filepath.Join(root, file))
 		if errors.Is(err, fs.ErrNotExist) {
@@ -69,9 +69,9 @@ func kafkaPartition(t testing.TB, root, name string) (Options, VerifyOptions) {
 		}
 		return entries[i].Offset, true
 	}
-	o.Points.RecoveryPoint, _ = offsetIn(checkpoint.RecoveryPointFile)
-	o.Points.LogStart, o.Points.Listed = offsetIn(checkpoint.LogStartFile)
-	o.Points.HighWatermark, _ = offsetIn(checkpoint.HighWatermarkFile)
+	o.host.Points.RecoveryPoint, _ = offsetIn(checkpoint.RecoveryPointFile)
+	o.host.Points.LogStart, o.host.Points.Listed = offsetIn(checkpoint.LogStartFile)
+	o.host.Points.HighWatermark, _ = offsetIn(checkpoint.HighWatermarkFile)
 	_, cleaned := offsetIn(checkpoint.CleanerFile)
 	return o, VerifyOptions{Compacted: cleaned}
 }

@@ -31,9 +31,9 @@ func verifyInUse(t *testing.T, keepsPoints bool) {
 	points.Store(&Points{})
 	var vo VerifyOptions
 	if keepsPoints {
-		b.o.Checkpoints = &points
+		b.o.host.Checkpoints = &points
 		b.reopen()
-		b.o.Clean = false
+		b.o.host.Clean = false
 		vo.LogStart = func() int64 { return points.Load().LogStart }
 	}
 	done := make(chan error, 1)
@@ -75,7 +75,7 @@ func verifyInUse(t *testing.T, keepsPoints bool) {
 		default:
 		}
 		o := b.o
-		o.Points = *points.Load()
+		o.host.Points = *points.Load()
 		r, err := Verify(t.Context(), o, vo)
 		if err != nil || r.Damage > 0 {
 			t.Fatalf("look %d from outside: %v%s", looks, err, findingsText(r))

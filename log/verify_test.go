@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -93,7 +94,7 @@ func TestVerify_Findings(t *testing.T) {
 			s.put("00000000000000000068.log", b[:len(b)-9])
 		}, severity: SeverityNote, kind: FindingTail, text: "torn tail of"},
 		{name: "torn below the recovery point", unclean: true, do: func(t *testing.T, s *still, o *Options) {
-			o.Points.RecoveryPoint = 87
+			o.host.Points.RecoveryPoint = 87
 			b := s.content("00000000000000000068.log")
 			s.put("00000000000000000068.log", b[:len(b)-9])
 		}, severity: SeverityDamage, kind: FindingBatch, text: "nothing readable follows"},
@@ -105,10 +106,10 @@ func TestVerify_Findings(t *testing.T) {
 			b[len(b)-1] ^= 1
 		}, severity: SeverityWarning, kind: FindingTail, text: "and 1 later segments, and keeps a copy"},
 		{name: "recovery point beyond the end", unclean: true, do: func(t *testing.T, s *still, o *Options) {
-			o.Points.RecoveryPoint = 99
+			o.host.Points.RecoveryPoint = 99
 		}, severity: SeverityNote, kind: FindingPoints, text: "the recorded recovery point is 99, the log ends at 87: recovery corrects it"},
 		{name: "log start beyond the end", do: func(t *testing.T, s *still, o *Options) {
-			o.Points.LogStart = 99
+			o.host.Points.LogStart = 99
 		}, severity: SeverityDamage, kind: FindingPoints, text: "opening the log deletes all of it"},
 		{name: "offset index lost", do: func(t *testing.T, s *still, _ *Options) {
 			s.remove("00000000000000000035.index")
@@ -184,7 +185,7 @@ func TestVerify_Findings(t *testing.T) {
 			s := readStill(t, vfs.Machine(), o.Dir)
 			o.FS = s
 			if c.unclean {
-				o.Clean, o.Points.RecoveryPoint, o.Points.HighWatermark = false, 40, 40
+				o.host.Clean, o.host.Points.RecoveryPoint, o.host.Points.HighWatermark = false, 40, 40
 			}
 			c.do(t, s, &o)
 			r, err := Verify(t.Context(), o, vo)
@@ -318,7 +319,7 @@ func TestVerify_LegacyFormat(t *testing.T) {
 	s := &still{dir: "d", files: map[string]*stillFile{}}
 	s.put("00000000000000000000.log", append(message, body...))
 	for _, clean := range []bool{true, false} {
-		if _, err := Verify(t.Context(), Options{FS: s, Dir: "d", Clean: clean}, VerifyOptions{}); !errors.Is(err, batch.ErrLegacyMagic) {
+		if _, err := Verify(t.Context(), Options{FS: s, Dir: "d", host: loghost.Options{Clean: clean}}, VerifyOptions{}); !errors.Is(err, batch.ErrLegacyMagic) {
 			t.Errorf("clean %v: %v, want ErrLegacyMagic", clean, err)
 		}
 	}

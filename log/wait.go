@@ -84,7 +84,7 @@ func (l *Log) runJobsUntil(ctx context.Context, attempt func() error, noSpace er
 			return ctx.Err()
 		}
 		before := l.journalRuns()
-		if l.o.Backing.Help(); l.journalRuns() == before {
+		if l.o.host.Backing.Help(); l.journalRuns() == before {
 			idle++
 		} else {
 			idle = 0

@@ -17,7 +17,7 @@ import (
 func (b *bed) takeMemory() (release func()) {
 	b.t.Helper()
 	var taken []*wal.Buffer
-	others, err := b.o.Backing.Writer(DurabilityFsync)
+	others, err := b.o.host.Backing.Writer(true)
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -93,7 +93,7 @@ func TestWaitMemory_NoDescriptorLeft(t *testing.T) {
 		synctest.Wait()
 		const shortage = 10 * time.Second
 		faults.SetPlan(faultfs.FailFrom(0, syscall.EMFILE, faultfs.Open))
-		b.o.Files.Relieve(syscall.EMFILE)
+		b.o.host.Files.Relieve(syscall.EMFILE)
 		time.AfterFunc(shortage, func() { faults.SetPlan(faultfs.Plan{}) })
 		began := time.Now()
 		if _, err := b.l.Append(ctx, record, AppendOptions{}); err != nil || time.Since(began) < shortage {
@@ -113,7 +113,7 @@ func TestLargeBatch_ReclaimsIdleMemory(t *testing.T) {
 		idle.takeMemory()
 		busy := newDirectBed(t, Config{})
 		succeed(t, second(busy.l.Close(t.Context())))
-		busy.o.Partition.Index, busy.o.Workers, busy.o.Backing, busy.o.Events = 1, idle.o.Workers, idle.o.Backing, nil
+		busy.o.Partition.Index, busy.o.Workers, busy.o.host.Backing, busy.o.Events = 1, idle.o.Workers, idle.o.host.Backing, nil
 		busy.open()
 		defer func() { succeed(t, busy.l.Abandon()) }()
 		for i, want := range []bool{false, true} {

@@ -16,24 +16,6 @@ import (
 	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 
-// Backing is the write-ahead path that the logs of a store share. Its methods are called
-// before the first append of a log at its level, and when appends wait.
-//
-// Deprecated: only a store needs this.
-type Backing interface {
-	// Writer returns what takes the appends of a log, at DurabilityFsync or at DurabilityOS.
-	// It may write files.
-	Writer(level Durability) (*wal.Writer, error)
-	// Help does the background work of a store without goroutines for an append that waits
-	// for the journal or for memory.
-	Help()
-	// FreeJournal is the part of Help that flushes nothing.
-	FreeJournal()
-	// Unblock empties a full journal with the space that the disk has. It returns
-	// ErrNoSpace if that is not enough.
-	Unblock() error
-}
-
 // directWriter takes the appends of a log without Backing.
 var directWriter = new(wal.Writer)
 
@@ -45,7 +27,7 @@ func (l *Log) makeWriter(ctx context.Context) error {
 }
 
 func (l *Log) setWriter() error {
-	if l.o.Backing == nil {
+	if l.o.host.Backing == nil {
 		l.writer.CompareAndSwap(nil, directWriter)
 		return nil
 	}
@@ -55,7 +37,7 @@ func (l *Log) setWriter() error {
 			return err
 		}
 	}
-	w, err := l.o.Backing.Writer(level)
+	w, err := l.o.host.Backing.Writer(level == DurabilityFsync)
 	if err != nil {
 		return err
 	}
@@ -68,7 +50,7 @@ func (l *Log) setWriter() error {
 		return err
 	}
 	if w.Journal() != nil {
-		w.Join(wal.Key{Topic: l.o.TopicID, Partition: l.o.Partition.Index}, journalClient{l, w.Journal()})
+		w.Join(wal.Key{Topic: l.o.host.TopicID, Partition: l.o.Partition.Index}, journalClient{l, w.Journal()})
 		l.o.Workers.memory.freed.Store(w.MemoryFreed())
 		l.o.Workers.journal.Store(w.Journal())
 		l.front.EnterJournal(frontier.Position{Segment: l.active.Base, Pos: l.active.Size(), Next: l.front.LogEnd()})

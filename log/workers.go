@@ -157,7 +157,7 @@ func (w *Workers) jobsOf(l *Log) jobs {
 		writeBack: w.memory.shardOf(l).queue.NewJob(func() error {
 			err := l.writeBack(false)
 			l.extendAhead()
-			l.o.Files.SyncAndClose(nil)
+			l.o.host.Files.SyncAndClose(nil)
 			return err
 		}),
 		seal: w.seals.NewJob(l.maintain),
@@ -180,10 +180,10 @@ func (l *Log) coarse() int64 {
 func (l *Log) steady() int64 {
 	if l.o.Workers != nil {
 		if t := l.o.Workers.ticked.Load(); t != nil {
-			return l.o.Clock.SteadyAt(*t)
+			return l.o.host.Clock.SteadyAt(*t)
 		}
 	}
-	return l.o.Clock.Steady()
+	return l.o.host.Clock.Steady()
 }
 
 // memoryWork is the part of Workers for write buffers. It writes them to the segments in large pieces while
@@ -209,7 +209,7 @@ func (m *memoryWork) addShard() {
 
 // shardOf returns the shard of a log. The partitions of a topic take turns.
 func (m *memoryWork) shardOf(l *Log) *writeShard {
-	return m.shards[(uint(l.o.TopicID[15])+uint(l.o.Partition.Index))%uint(len(m.shards))]
+	return m.shards[(uint(l.o.host.TopicID[15])+uint(l.o.Partition.Index))%uint(len(m.shards))]
 }
 
 // writeShard is the work of one goroutine. A log always belongs to the same shard, so a write that
@@ -234,7 +234,7 @@ func (s *writeShard) releaseBuffers() {
 	slices.SortFunc(holders, func(a, b *Log) int { return a.o.Partition.Compare(b.o.Partition) })
 	for _, l := range holders {
 		_ = l.releaseBuffer() // The log reports its own failure, and keeps its memory during a shortage.
-		l.o.Files.SyncAndClose(nil)
+		l.o.host.Files.SyncAndClose(nil)
 	}
 }
 

@@ -15,6 +15,8 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
@@ -104,8 +106,8 @@ func (b *bed) openLog(tp topic.Partition) {
 	if err := b.fs.Mkdir(tp.String(), 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
 		b.t.Fatal(err)
 	}
-	l, err := log.Load(log.Options{FS: b.fs, Dir: tp.String(), Partition: tp, Now: b.o.Now, Config: log.Config{Durability: cmp.Or(b.level, log.DurabilityOS)},
-		Points: log.Points{LogStart: b.starts[tp]}})
+	l, err := log.Load(owner.Inside(&log.Options{FS: b.fs, Dir: tp.String(), Partition: tp, Now: b.o.Now, Config: log.Config{Durability: cmp.Or(b.level, log.DurabilityOS)}}).
+		With(loghost.Options{Points: log.Points{LogStart: b.starts[tp]}}))
 	if err == nil {
 		_, err = l.Recover(context.Background())
 	}

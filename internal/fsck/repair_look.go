@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/logscan/repair"
@@ -246,7 +247,7 @@ func (v *repairView) planSettled(ctx context.Context, settled repair.Partition, 
 // load returns the error with which a partition is refused, or nil.
 func (v *repairView) load(m datadir.StoredPartition) error {
 	o := log.Options{ReadOnly: true, Now: v.now}
-	o.SetSource(v.partition(m).Source)
+	owner.Inside(&o).SetSource(v.partition(m).Source)
 	l, err := log.Load(o)
 	if err != nil {
 		return err

@@ -36,8 +36,7 @@ func newBacking(c *Catalog) *backing {
 }
 
 // Writer implements log.Backing.
-func (b *backing) Writer(level log.Durability) (*wal.Writer, error) {
-	fsync := level == log.DurabilityFsync
+func (b *backing) Writer(fsync bool) (*wal.Writer, error) {
 	if fsync && b.Journal() != nil || !fsync && b.IsMapped() {
 		return b.Manager.Writer(fsync), nil
 	}

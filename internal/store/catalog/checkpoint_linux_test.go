@@ -24,7 +24,7 @@ func TestCheckpoints_SettleOnceTheyAreRecorded(t *testing.T) {
 			}
 			return nil
 		}}))
-		o.Log.Files = windowed()
+		o.Files = windowed()
 		o.Log.Replicated = replicated
 		c := mustOpen(t, o)
 		mustCreate(t, c, "a", TopicConfig{})
@@ -56,7 +56,7 @@ func TestCheckpoints_SettleWithRecovery(t *testing.T) {
 	mustCreate(t, c, "a", TopicConfig{})
 	mustAppend(t, c, at("a", 0), "one")
 	o := on(mem.KillClone())
-	o.Log.Files = windowed()
+	o.Files = windowed()
 	f, err := mustOpen(t, o).all()[0].log.Read(0, log.ReadOptions{InPlace: true})
 	if err != nil {
 		t.Fatal(err)

@@ -35,21 +35,23 @@ func (ld loader) dir() datadir.Dir {
 func (ld loader) options(m datadir.StoredPartition, points log.Points) log.Options {
 	c := ld.c
 	o, d := c.o.Log, ld.dir()
-	o.SetSource(d.Source(m))
+	owner.Inside(&o).SetSource(d.Source(m))
+	host := owner.Inside(&o).Host()
+	host.Files, host.Clock = c.o.Files, c.o.Clock
 	o.Config = c.o.logConfig(m.Partition.Topic, m.Topic.Config)
-	o.Points = points
+	host.Points = points
 	o.ReadOnly, o.Events = c.o.ReadOnly, c.logEvent
 	if !c.o.ReadOnly {
 		c.mu.RLock()
 		if before := c.partitions[m.Partition]; before != nil && before.log != nil {
-			o.Refusals = owner.Inside(before.log).Refusals()
+			host.Refusals = owner.Inside(before.log).Refusals()
 		}
 		c.mu.RUnlock()
-		o.Checkpoints, o.Workers = c.checkpoints, c.workers
+		host.Checkpoints, o.Workers = c.checkpoints, c.workers
 		if c.member != nil {
-			o.Backing = memberBacking{c.backing, c.member}
+			host.Backing = memberBacking{c.backing, c.member}
 		} else if c.backing != nil {
-			o.Backing = c.backing
+			host.Backing = c.backing
 		}
 	}
 	return o
@@ -85,17 +87,18 @@ func (ld loader) readAround(m datadir.StoredPartition, refusal error) (*log.Log,
 		return nil, refusal
 	}
 	o := ld.options(m, ld.c.checkpoints.Get(m.Partition))
+	host := owner.Inside(&o).Host()
 	o.ReadOnly, o.ReadAround = true, true
-	o.Checkpoints, o.Workers, o.Backing = nil, nil, nil
+	host.Checkpoints, o.Workers, host.Backing = nil, nil, nil
 	o.Events = nil // refusal is reported by the caller
 	// The rescue file does not keep pieces from before a reboot, so the next startup could not show them.
-	o.Pieces = slices.DeleteFunc(slices.Clone(o.Pieces), func(p wal.Piece) bool { return !p.Certain })
+	host.Pieces = slices.DeleteFunc(slices.Clone(host.Pieces), func(p wal.Piece) bool { return !p.Certain })
 	var err error
 	if !ld.c.o.ReadOnly { // journal and mapped file will be overwritten
-		for i := range o.Pieces {
-			b := make([]byte, o.Pieces[i].Length)
-			err = errors.Join(err, o.Pieces[i].ReadAt(b, 0))
-			o.Pieces[i].Source, o.Pieces[i].At = bytes.NewReader(b), 0
+		for i := range host.Pieces {
+			b := make([]byte, host.Pieces[i].Length)
+			err = errors.Join(err, host.Pieces[i].ReadAt(b, 0))
+			host.Pieces[i].Source, host.Pieces[i].At = bytes.NewReader(b), 0
 		}
 	}
 	if err == nil {

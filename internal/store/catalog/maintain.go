@@ -110,9 +110,9 @@ func (c *Catalog) endShortages() {
 func (c *Catalog) tick(now time.Time) {
 	c.clock.saveAfterGap()
 	if c.o.machineClock {
-		c.workers.Tick(time.UnixMilli(c.o.Log.Clock.Correct(now.UnixMilli())))
+		c.workers.Tick(time.UnixMilli(c.o.Clock.Correct(now.UnixMilli())))
 	}
-	if files := c.o.Log.Files; files != nil {
+	if files := c.o.Files; files != nil {
 		files.SyncAndClose(nil)
 		files.CloseIdle(now.UnixMilli())
 	}
@@ -128,7 +128,7 @@ func (m *maintenance) checkpointDue(now time.Time) (busy bool) {
 	var due []*partition
 	isRound := m.beginRound(now)
 	asksLogs := isRound || m.lastLook.IsZero() // A run may end before its first round.
-	lived := c.o.Log.Clock.Lived()
+	lived := c.o.Clock.Lived()
 	m.isFilling = false
 	for _, p := range c.inOrder() {
 		if !p.serves() {

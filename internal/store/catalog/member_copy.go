@@ -549,8 +549,9 @@ func (t *target) replace(ctx context.Context, i int, p *partition, beforeSwap fu
 	m := c.manifest.StoredPartition(p.Partition)
 	points := log.Points{RecoveryPoint: planned.End, HighWatermark: planned.End, LogStart: planned.Start, Listed: planned.Start > 0}
 	d := loader{c: c}.dir()
-	o := log.Options{Config: c.o.logConfig(p.Topic, m.Topic.Config), Now: c.o.Log.Now, Clock: c.o.Log.Clock}
-	o.SetSource(d.Incoming(m, points, planned.Cleaned))
+	o := log.Options{Config: c.o.logConfig(p.Topic, m.Topic.Config), Now: c.o.Log.Now}
+	owner.Inside(&o).Host().Clock = c.o.Clock
+	owner.Inside(&o).SetSource(d.Incoming(m, points, planned.Cleaned))
 	c.changeMu.Unlock()
 	if id := m.Topic.ID; id != (checkpoint.TopicID{}) {
 		metadata := checkpoint.AppendPartitionMetadata(nil, checkpoint.PartitionMetadata{TopicID: id})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/clock"
 	"github.com/oncelog/oncelog/internal/partition/cleaner"
+	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
@@ -17,8 +18,10 @@ import (
 // Options configures Open.
 type Options struct {
 	Dir string
-	// Log has the FS, Files, Now and Logger for every log. The catalog sets the other fields.
+	// Log has the FS, Now and Logger for every log. The catalog sets the other fields.
 	Log      log.Options
+	Files    *segment.Files // limits the open segments of all logs; may be nil
+	Clock    *clock.Clock   // measures ages; nil: a clock that uses Log.Now
 	ReadOnly bool
 
 	Durability         log.Durability // of topics without a level of their own; 0: DurabilityFsync
@@ -78,8 +81,8 @@ func (o Options) withDefaults() Options {
 	if o.Log.FS == nil {
 		o.Log.FS = vfs.Machine()
 	}
-	if o.Log.Clock == nil {
-		o.Log.Clock = clock.New(o.Log.Now)
+	if o.Clock == nil {
+		o.Clock = clock.New(o.Log.Now)
 	}
 	if o.Log.Now == nil {
 		o.Log.Now, o.machineClock = time.Now, !o.Manual

@@ -36,7 +36,7 @@ func (c *Catalog) forgetProducers() (changed []*partition) {
 	for more := true; more && limit.IsCrowded(); {
 		idle = max((idle / 2).Truncate(time.Millisecond), least)
 		more = idle > least
-		before := c.o.Log.Clock.SteadyAgo(idle)
+		before := c.o.Clock.SteadyAgo(idle)
 		for _, p := range partitions {
 			if owner.Inside(p.log).ForgetProducers(idle, before) > 0 {
 				changed = append(changed, p)

@@ -124,7 +124,7 @@ func (r *Restoration) closeCleanly(ctx context.Context, d *datadir.Dir, p Bounds
 		}
 	}
 	o := log.Options{Config: new(Options).logConfig(p.Topic, m.Topic.Config), Now: r.Now}
-	o.SetSource(d.Source(m))
+	owner.Inside(&o).SetSource(d.Source(m))
 	l, err := log.Load(o)
 	if err != nil {
 		return err

@@ -41,7 +41,7 @@ func Open(o Options) (*Catalog, error) {
 	}
 	anchor := vfs.NewAnchor(o.Log.FS)
 	o.Log.FS = anchor
-	if files := o.Log.Files; files != nil {
+	if files := o.Files; files != nil {
 		o.Log.FS = &vfs.Retry{FS: o.Log.FS, Relieve: files.Relieve}
 	}
 	s := &startup{c: newCatalog(o), anchor: anchor, suspects: suspects{}}
@@ -78,7 +78,7 @@ func newCatalog(o Options) *Catalog {
 		c.backing = newBacking(c)
 	}
 	c.compaction = &compaction{o: &c.o, registry: &c.registry, store: c}
-	c.cleaner = cleaner.New(c.compaction, o.Log.Clock, o.Compaction)
+	c.cleaner = cleaner.New(c.compaction, o.Clock, o.Compaction)
 	c.eraser = newEraser(&c.o, &c.registry, c.cleaner, c)
 	c.background, c.stop = context.WithCancel(context.Background())
 	c.declareTasks()
@@ -161,7 +161,7 @@ func (s *startup) prepareWriting() (err error) {
 // they can use the reserve on a full disk.
 func (s *startup) attachFiles() {
 	c, inCluster := s.c, s.c.member != nil
-	c.clock = &clockFile{fs: c.fs, dir: c.dir, clock: c.o.Log.Clock, inCluster: inCluster, report: c.event}
+	c.clock = &clockFile{fs: c.fs, dir: c.dir, clock: c.o.Clock, inCluster: inCluster, report: c.event}
 	c.boot = &bootFile{fs: c.fs, dir: c.dir, level: c.o.durability(), inCluster: inCluster, report: c.event}
 	c.epochs = &leaderEpochs{o: &c.o, fs: c.fs, report: c.event}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/grouprecord"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
@@ -130,9 +131,9 @@ func (l *life) step() {
 		if err != nil {
 			l.t.Fatal(err)
 		}
-		l.lo.Points, l.lo.Clean = p, true
+		owner.Inside(&l.lo).Host().Points, owner.Inside(&l.lo).Host().Clean = p, true
 		l.reopen(0)
-		l.lo.Points, l.lo.Clean = log.Points{}, false
+		owner.Inside(&l.lo).Host().Points, owner.Inside(&l.lo).Host().Clean = log.Points{}, false
 	default:
 		if l.cut(); l.random.IntN(2) == 0 {
 			l.s = l.store()

@@ -9,7 +9,9 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -61,14 +63,12 @@ func verifyFiles(ctx context.Context, data string, partitions iter.Seq[topic.Par
 		}
 	}
 	for tp := range partitions {
-		report, err := log.Verify(ctx, log.Options{
-			Dir: filepath.Join(data, tp.String()), Partition: tp, ReadOnly: true, Clean: true, OwnOnly: true,
-			Points: log.Points{
+		report, err := log.Verify(ctx, owner.Inside(&log.Options{Dir: filepath.Join(data, tp.String()), Partition: tp, ReadOnly: true}).
+			With(loghost.Options{Clean: true, OwnOnly: true, Points: log.Points{
 				RecoveryPoint: points[checkpoint.RecoveryPointFile][tp],
 				LogStart:      points[checkpoint.LogStartFile][tp],
 				HighWatermark: points[checkpoint.HighWatermarkFile][tp],
-			},
-		}, log.VerifyOptions{})
+			}}), log.VerifyOptions{})
 		if err == nil && report.Damage+report.Warnings > 0 {
 			err = fmt.Errorf("findings %+v", report.Findings)
 		}

@@ -30,7 +30,7 @@ func newTinyCatalog(h *history) *tinyCatalog {
 }
 
 func (c *tinyCatalog) open() {
-	c.options.Log.Files = segment.NewFiles(2, 2)
+	c.options.Files = segment.NewFiles(2, 2)
 	opened, err := catalog.Open(c.options)
 	c.h.must("Open", err)
 	if c.catalog == nil {

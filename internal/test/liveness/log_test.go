@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -47,7 +48,7 @@ func (s *singleLog) open() {
 		s.options.Workers = log.NewWorkers(1)
 	}
 	s.options.Workers.Room().Keep(noReserve{})
-	if !s.options.Clean {
+	if !owner.Inside(&s.options).Host().Clean {
 		s.partition.forgetUnacknowledged()
 	}
 	s.partition.forgetVisibility()
@@ -61,10 +62,10 @@ func (s *singleLog) open() {
 func (s *singleLog) close(ctx context.Context) error {
 	points, err := s.log.Close(ctx)
 	s.options.Workers.Close()
-	if s.options.Clean = err == nil; err != nil {
+	if owner.Inside(&s.options).Host().Clean = err == nil; err != nil {
 		points = log.Points{LogStart: s.log.Frontiers().LogStart}
 	}
-	s.options.Points = points
+	owner.Inside(&s.options).Host().Points = points
 	return err
 }
 

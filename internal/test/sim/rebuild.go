@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
@@ -12,11 +14,11 @@ import (
 
 // readOnly returns the options to read a partition in a copy of the directory.
 func (h *history) readOnly(mem *vfs.Mem, p *partition) log.Options {
-	return log.Options{
-		FS: mem, Dir: filepath.Join(dir, p.tp.String()), Partition: p.tp, Config: p.config, OwnOnly: len(p.passes) == 0,
-		ReadOnly: true, Now: h.clock, Clean: true,
+	o := log.Options{FS: mem, Dir: filepath.Join(dir, p.tp.String()), Partition: p.tp, Config: p.config, ReadOnly: true, Now: h.clock}
+	return owner.Inside(&o).With(loghost.Options{
+		OwnOnly: len(p.passes) == 0, Clean: true,
 		Points: log.Points{RecoveryPoint: p.end(), LogStart: p.start, HighWatermark: p.end()},
-	}
+	})
 }
 
 // inspect checks the files that a clean close left: Verify finds no damage, and the logs give
@@ -62,7 +64,8 @@ func (h *history) rebuild(mem *vfs.Mem, p *partition) {
 			}
 		}
 	}
-	o.Clean, o.Points.RecoveryPoint = false, 0
+	host := owner.Inside(&o).Host()
+	host.Clean, host.Points.RecoveryPoint = false, 0
 	l, err := log.Load(o)
 	if err != nil {
 		h.fail("%s does not open without indexes and snapshots: %v", p.tp, err)

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/catalog"
@@ -55,7 +57,7 @@ type store struct{ c *catalog.Catalog }
 func storeOpener(s setup, events func(catalog.Event)) opener {
 	return func(fsys vfs.FS, now func() time.Time) (system, error) {
 		c, err := catalog.Open(catalog.Options{
-			Dir: dir, Log: log.Options{FS: fsys, Now: now, Files: segment.NewFiles(3, 2).WithWindows(windows), Replicated: s.replicated}, Manual: true,
+			Dir: dir, Log: log.Options{FS: fsys, Now: now, Replicated: s.replicated}, Files: segment.NewFiles(3, 2).WithWindows(windows), Manual: true,
 			Direct: s.direct, MemoryBytes: s.memory, JournalBytes: s.journal, TailBytes: s.tail, Compaction: s.cleaner, Events: events,
 		})
 		if err != nil {
@@ -168,11 +170,11 @@ func (b *bare) dirs() (paths []string) {
 }
 
 func (b *bare) options(tp topic.Partition, clean bool) log.Options {
-	return log.Options{
+	o := log.Options{
 		FS: b.fs, Dir: filepath.Join(dir, tp.String()), Partition: tp, Config: b.configs[tp],
-		Clean: clean, Points: b.points[tp], OwnOnly: true, Replicated: true,
-		Checkpoints: b, Workers: b.workers, Now: b.now,
+		Replicated: true, Workers: b.workers, Now: b.now,
 	}
+	return owner.Inside(&o).With(loghost.Options{Clean: clean, Points: b.points[tp], OwnOnly: true, Checkpoints: b})
 }
 
 func (b *bare) readPoints() error {

@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
@@ -112,13 +113,8 @@ func (o opening) each(t testing.TB) *opened {
 		if err != nil || !e.IsDir() {
 			continue
 		}
-		l, err := log.Load(log.Options{
-			FS: vfs.Machine(), Dir: filepath.Join(o.dir, e.Name()), Partition: tp,
-			Config: log.Config{IndexIntervalBytes: int(o.history.interval(tp.Topic)), Durability: log.DurabilityOS},
-			Clean:  o.clean, Points: o.points[tp], ReadOnly: o.readOnly,
-			Now:    func() time.Time { return time.UnixMilli(o.now) },
-			Events: d.event,
-		})
+		l, err := log.Load(owner.Inside(&log.Options{FS: vfs.Machine(), Dir: filepath.Join(o.dir, e.Name()), Partition: tp, Config: log.Config{IndexIntervalBytes: int(o.history.interval(tp.Topic)), Durability: log.DurabilityOS}, ReadOnly: o.readOnly, Now: func() time.Time { return time.UnixMilli(o.now) }, Events: d.event}).
+			With(loghost.Options{Clean: o.clean, Points: o.points[tp]}))
 		if err != nil {
 			t.Fatal(err)
 		}

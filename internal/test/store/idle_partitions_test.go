@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
@@ -86,7 +87,8 @@ func TestClose_NewPartition(t *testing.T) {
 	if err := s.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	report, err := log.Verify(t.Context(), log.Options{FS: mem, Dir: "data/t-0", Partition: partition(0), ReadOnly: true, Clean: true, OwnOnly: true}, log.VerifyOptions{})
+	report, err := log.Verify(t.Context(), owner.Inside(&log.Options{FS: mem, Dir: "data/t-0", Partition: partition(0), ReadOnly: true}).
+		With(loghost.Options{Clean: true, OwnOnly: true}), log.VerifyOptions{})
 	if err != nil || report.Damage+report.Warnings > 0 {
 		t.Errorf("findings %+v, %v", report.Findings, err)
 	}
@@ -101,7 +103,8 @@ func TestClose_RolledOnly(t *testing.T) {
 		if err := s.Close(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		report, err := log.Verify(t.Context(), log.Options{FS: o.FS, Dir: "data/t-0", Partition: partition(0), ReadOnly: true, Clean: true, OwnOnly: true}, log.VerifyOptions{})
+		report, err := log.Verify(t.Context(), owner.Inside(&log.Options{FS: o.FS, Dir: "data/t-0", Partition: partition(0), ReadOnly: true}).
+			With(loghost.Options{Clean: true, OwnOnly: true}), log.VerifyOptions{})
 		if err != nil || report.Damage+report.Warnings > 0 {
 			t.Errorf("findings %+v, %v", report.Findings, err)
 		}

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
@@ -67,7 +69,8 @@ func TestOpen_KilledIdle(t *testing.T) {
 	}
 	after := mem.CrashClone(vfs.CrashOptions{Rand: rand.New(rand.NewPCG(1, 1))})
 	for i := range records {
-		o := log.Options{FS: after, Dir: fmt.Sprint("data/t-", i), Partition: partition(i), ReadOnly: true, Clean: true, OwnOnly: true}
+		o := owner.Inside(&log.Options{FS: after, Dir: fmt.Sprint("data/t-", i), Partition: partition(i), ReadOnly: true}).
+			With(loghost.Options{Clean: true, OwnOnly: true})
 		if report, err := log.Verify(t.Context(), o, log.VerifyOptions{}); err != nil || report.Damage+report.Warnings > 0 {
 			t.Errorf("partition %d: findings %+v, %v", i, report.Findings, err)
 		}

@@ -12,6 +12,8 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -119,7 +121,8 @@ func TestOwnLog_ExcludesStore(test *testing.T) {
 	if _, err := log.Open("data/other-0", log.Options{FS: t.mem}); !errors.Is(err, log.ErrLocked) {
 		t.Errorf("Open of a new partition in a running store: %v", err)
 	}
-	loaded, err := log.Load(log.Options{FS: t.mem, Dir: sharedDir, Points: log.Points{Listed: true}})
+	loaded, err := log.Load(owner.Inside(&log.Options{FS: t.mem, Dir: sharedDir}).
+		With(loghost.Options{Points: log.Points{Listed: true}}))
 	t.ok(err)
 	if _, err := loaded.Recover(t.Context()); !errors.Is(err, log.ErrLocked) {
 		t.Errorf("Recover in a running store: %v", err)

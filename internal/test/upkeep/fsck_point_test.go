@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/logdir"
 	"github.com/oncelog/oncelog/internal/partition/segment"
@@ -302,7 +303,7 @@ func TestOwnPoint_PassedByCleaner(t *testing.T) {
 	root := datadir.Read(d.mem, dir, "")
 	d.ok(root.ReadRecovery(true))
 	o := log.Options{ReadOnly: true}
-	o.SetSource(root.Source(root.Manifest.StoredPartition(d.tp)))
+	owner.Inside(&o).SetSource(root.Source(root.Manifest.StoredPartition(d.tp)))
 	d.appendMany(s, 5)
 	_, err := s.Compact(t.Context(), d.tp, oncelog.CompactOptions{Active: true})
 	d.ok(err)

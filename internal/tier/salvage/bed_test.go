@@ -12,7 +12,9 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/fsck"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
@@ -227,8 +229,8 @@ func lostOffsets(r *oncelog.RepairReport) int64 {
 // fillAsOldRelease repairs a partition without regard to the bucket, as release 0.4.0 did.
 func (b *bed) fillAsOldRelease(tp oncelog.TopicPartition) {
 	points, _ := datadir.ReadCheckpoints(b.files, dir)
-	plan, err := log.PlanRepair(b.Context(), log.Options{FS: b.files, Dir: filepath.Join(dir, tp.String()), Partition: tp,
-		Clean: true, Points: points.Get(tp)}, log.RepairOptions{})
+	plan, err := log.PlanRepair(b.Context(), owner.Inside(&log.Options{FS: b.files, Dir: filepath.Join(dir, tp.String()), Partition: tp}).
+		With(loghost.Options{Clean: true, Points: points.Get(tp)}), log.RepairOptions{})
 	b.ok(err)
 	_, err = plan.Apply(b.Context())
 	b.ok(err)

@@ -137,7 +137,7 @@ func (b *backup) copyOnce(ctx context.Context, dir string) ([]catalog.SnapshotPa
 		files = withoutLinks{vfs.Wrapper{FS: fsys}}
 	}
 	c, err := catalog.Open(catalog.Options{
-		Dir: dir, Log: log.Options{FS: files, Files: segment.NewFiles(openSegmentsMax, openSegmentsMax)}, ReadOnly: true, Events: b.event,
+		Dir: dir, Log: log.Options{FS: files}, Files: segment.NewFiles(openSegmentsMax, openSegmentsMax), ReadOnly: true, Events: b.event,
 	})
 	if err != nil {
 		return nil, stoppedBackup(ctx, err)

@@ -27,7 +27,7 @@ func withTiered(ctx context.Context, fsys vfs.FS, dir string, use func(*catalog.
 	if err != nil || manifest.Properties[tier.Property] == "" {
 		return err
 	}
-	c, err := catalog.Open(catalog.Options{Dir: dir, ReadOnly: true, Log: log.Options{FS: fsys, Files: segment.NewFiles(openSegmentsMax, openSegmentsMax)}})
+	c, err := catalog.Open(catalog.Options{Dir: dir, ReadOnly: true, Log: log.Options{FS: fsys}, Files: segment.NewFiles(openSegmentsMax, openSegmentsMax)})
 	if err != nil {
 		return err
 	}
