@@ -34,7 +34,7 @@ func TestPoints_BeforeRecovery(t *testing.T) {
 		}
 		_ = b.l.Abandon()
 		b.o.host.Clean, b.o.ReadOnly, b.o.host.Points = c.clean, c.readOnly, Points{RecoveryPoint: c.point}
-		l, err := Load(b.o)
+		l, err := loadLog(b.o)
 		if err != nil {
 			t.Fatal(err)
 		}

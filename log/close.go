@@ -12,16 +12,15 @@ import (
 )
 
 // Close makes all appends durable, writes the indexes, the producer snapshot, the leader epochs and the points,
-// and unlocks the directory. Only a program that keeps the points itself needs the returned ones. Waiting
-// calls, and a second Close, get ErrClosed.
+// and unlocks the directory. It returns the points, which the caller need not keep. Waiting calls,
+// and a second Close, get ErrClosed.
 //
 // If a log from Open had records, got more, and is closed before its first check of retention, Close makes that check.
 // It takes at most five seconds, and at most half of the time that ctx has left.
 //
 // Close has half a second even if ctx has ended, so you can pass the context whose end has stopped your program.
 //
-// On a full disk, Close leaves out the files that do not fit, and the next recovery rebuilds them. That is no error,
-// unless the program keeps the points itself. It then gets ErrNoSpace, and must not set Options.Clean next time.
+// On a full disk, Close leaves out the files that do not fit, and the next recovery rebuilds them. That is no error.
 //
 // If an I/O error has disabled appends, Close only closes the files, and returns that error.
 func (l *Log) Close(ctx context.Context) (Points, error) {

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
@@ -302,12 +303,15 @@ func copyHead(ctx context.Context, fsys vfs.FS, path string, from vfs.File, size
 // it. That writes the producer snapshot at its end, and verifies that the copy can be opened.
 func (c *Copy) finish(ctx context.Context) error {
 	o := c.log.o
-	copied, err := Load(Options{FS: c.to.FS, Dir: c.to.Dir, Partition: o.Partition, Config: c.log.Config(), Now: o.Now, isCopy: true,
-		host: loghost.Options{Points: c.made.Points, OwnOnly: c.log.gapless(), TopicID: o.host.TopicID}})
+	options := Options{
+		FS: c.to.FS, Dir: c.to.Dir, Partition: o.Partition, Config: c.log.Config(), Now: o.Now, isCopy: true,
+		host: loghost.Options{Points: c.made.Points, OwnOnly: c.log.gapless(), TopicID: o.host.TopicID},
+	}
+	copied, err := owner.Inside(&options).Load()
 	if err != nil {
 		return err
 	}
-	if _, err = copied.Recover(ctx); err == nil {
+	if _, err = owner.Inside(copied).Recover(ctx); err == nil {
 		c.made.Points, err = copied.shut(ctx)
 	}
 	err = vfs.SyncCause(err) // The next copy has new files, so the cause matters.

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
@@ -26,9 +27,9 @@ func BenchmarkCutCopies(b *testing.B) {
 				if err := fs.Mkdir(tp.String(), 0o755); err != nil {
 					b.Fatal(err)
 				}
-				l, err := Load(Options{FS: fs, Dir: tp.String(), Partition: tp})
+				l, err := loadLog(Options{FS: fs, Dir: tp.String(), Partition: tp})
 				if err == nil {
-					_, err = l.Recover(b.Context())
+					_, err = owner.Inside(l).Recover(b.Context())
 				}
 				if err != nil {
 					b.Fatal(err)

@@ -24,8 +24,7 @@
 // its end with [Log.Rewind], and begins again at any offset with [Log.Reset].
 //
 // A program that replicates a log as Kafka does sets Options.Replicated, and calls [Log.BeginEpoch],
-// [Log.AppendReplica], [Log.AdvanceHighWatermark] and [Log.Truncate]. The names that only a store needs are marked as
-// deprecated. They keep working.
+// [Log.AppendReplica], [Log.AdvanceHighWatermark] and [Log.Truncate].
 //
 // # Appends and reads
 //
@@ -59,8 +58,7 @@
 //
 // Open checks every batch from the recovery point on. Invalid bytes in that range are a torn tail, which is
 // cut off, saved in a .cut file, and reported as an event. Invalid bytes below the recovery point are damage,
-// for which Open or Read returns a *CorruptionError. [Load] and [Log.Recover] are the two steps of Open, for a
-// program that keeps the points of its logs itself.
+// for which Open or Read returns a *CorruptionError.
 package log
 
 // The rest of this file describes the implementation.

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
@@ -46,7 +47,7 @@ func TestEvents_NoLockHeld(t *testing.T) {
 		var err error
 		m.o.host.Points, err = m.points()
 		m.ok(err)
-		l, err = Load(m.o)
+		l, err = loadLog(m.o)
 		m.ok(err)
 		m.l = l
 		m.makeEvents()
@@ -66,7 +67,7 @@ func TestEvents_NoLockHeld(t *testing.T) {
 // makeEvents recovers the log and causes an event of each kind.
 func (m *machine) makeEvents() {
 	l := m.l
-	_, err := l.Recover(m.t.Context())
+	_, err := owner.Inside(l).Recover(m.t.Context())
 	m.ok(err)
 	_, err = l.Retain(m.t.Context())
 	m.ok(err)

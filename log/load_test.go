@@ -100,7 +100,7 @@ func (m *machine) readOnly() {
 	n.ok(err)
 	n.fs.SetPlan(faultfs.FailFrom(0, syscall.EROFS, faultfs.Write, faultfs.Truncate, faultfs.Allocate, faultfs.Sync, faultfs.SyncDir,
 		faultfs.Remove, faultfs.Rename, faultfs.Mkdir))
-	n.l, err = Load(n.o)
+	n.l, err = loadLog(n.o)
 	if err != nil {
 		m.t.Errorf("read-only: %v", err)
 		return
@@ -344,7 +344,7 @@ func TestLoad_FailureChangesNothing(t *testing.T) {
 	before := m.files()
 	for n := 0; ; n++ {
 		m.fs.SetPlan(faultfs.FailNth(n, nil))
-		l, err := Load(m.o)
+		l, err := loadLog(m.o)
 		m.same(before)
 		if err == nil {
 			_ = l.Abandon() // the failing operation may be in here
@@ -362,7 +362,7 @@ func TestLoad_FailureChangesNothing(t *testing.T) {
 	}{{"/missing", os.ErrNotExist}, {"/points", syscall.ENOTDIR}} {
 		bad := m.o
 		bad.Dir = o.dir
-		if _, err := Load(bad); !errors.Is(err, o.want) {
+		if _, err := loadLog(bad); !errors.Is(err, o.want) {
 			t.Errorf("%s: %v, want %v", o.dir, err, o.want)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -53,12 +54,12 @@ func newDirectBed(t testing.TB, c Config) *bed {
 
 func (b *bed) open() {
 	b.t.Helper()
-	l, err := Load(b.o)
+	l, err := loadLog(b.o)
 	if err != nil {
 		b.t.Fatal(err)
 	}
 	if !b.o.ReadOnly {
-		if _, err := l.Recover(b.t.Context()); err != nil {
+		if _, err := owner.Inside(l).Recover(b.t.Context()); err != nil {
 			b.t.Fatal(err)
 		}
 	}
@@ -206,3 +207,6 @@ func TestLog_Transactions(t *testing.T) {
 		t.Fatalf("aborted %+v, last stable %d", f.Aborted, f.LastStable)
 	}
 }
+
+// loadLog loads a log without recovering it.
+func loadLog(o Options) (*Log, error) { return owner.Inside(&o).Load() }

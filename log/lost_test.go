@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -338,13 +339,13 @@ func TestRead_LostOutcomes(t *testing.T) {
 						}
 					}
 				}
-				l, err := Load(d.o)
+				l, err := loadLog(d.o)
 				if errors.Is(err, ErrCorrupt) && whole {
 					o := d.o
 					o.ReadOnly, o.ReadAround = true, true
-					l, err = Load(o)
+					l, err = loadLog(o)
 				} else if err == nil && !readOnly {
-					_, err = l.Recover(t.Context())
+					_, err = owner.Inside(l).Recover(t.Context())
 				}
 				d.ok(err)
 				shown, failed := committedOf(t, l)

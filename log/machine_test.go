@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -112,7 +113,7 @@ func (m *machine) openOnce() (err error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	l, err := Load(m.o)
+	l, err := loadLog(m.o)
 	if err != nil {
 		return err
 	}
@@ -123,7 +124,7 @@ func (m *machine) openOnce() (err error) {
 	if err = errors.Join(err, m.fs.SyncDir("/")); err != nil {
 		return errors.Join(err, l.Abandon())
 	}
-	if _, err = l.Recover(m.t.Context()); err == nil {
+	if _, err = owner.Inside(l).Recover(m.t.Context()); err == nil {
 		err = m.Record(m.t.Context(), m.o.Partition, l.Points())
 	}
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -27,9 +28,9 @@ func loadAndRecover(dir string, o Options) (*Log, error) {
 		return nil, err
 	}
 	o.Dir = dir
-	l, err := Load(o)
+	l, err := loadLog(o)
 	if err == nil && !o.ReadOnly {
-		_, err = l.Recover(context.Background())
+		_, err = owner.Inside(l).Recover(context.Background())
 	}
 	return l, err
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/logdir"
 	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -63,9 +64,9 @@ func TestOpen_AfterAnotherWriter(t *testing.T) {
 func TestLoad_CallerKeepsPoints(t *testing.T) {
 	eachOpener(t, func(t *lone) {
 		points := t.close(t.delete(t.fill(t.open(), 8), 3))
-		l, err := Load(Options{FS: t.mem, Dir: "d", host: loghost.Options{Points: points, Clean: true}})
+		l, err := loadLog(Options{FS: t.mem, Dir: "d", host: loghost.Options{Points: points, Clean: true}})
 		t.ok(err)
-		if r, err := l.Recover(t.Context()); err != nil || r.Unclean {
+		if r, err := owner.Inside(l).Recover(t.Context()); err != nil || r.Unclean {
 			t.Fatalf("Recover after a clean close: %+v, %v", r, err)
 		}
 		t.close(t.fill(t.want(l, 3, 8), 9))
@@ -94,9 +95,9 @@ func TestRecover_ReportsCleanClose(t *testing.T) {
 	eachOpener(t, func(t *lone) {
 		t.close(t.fill(t.open(), 5))
 		for _, wantUnclean := range []bool{false, true} {
-			l, err := Load(Options{FS: t.mem, Dir: "d"})
+			l, err := loadLog(Options{FS: t.mem, Dir: "d"})
 			t.ok(err)
-			if r, err := l.Recover(t.Context()); err != nil || r.Unclean != wantUnclean {
+			if r, err := owner.Inside(l).Recover(t.Context()); err != nil || r.Unclean != wantUnclean {
 				t.Errorf("got %+v (%v), want Unclean to be %t", r, err, wantUnclean)
 			}
 			t.ok(l.Abandon())
@@ -137,7 +138,7 @@ func TestOpen_Mistakes(t *testing.T) {
 	if _, err := mem.Stat("d"); err == nil {
 		t.Error("a refused Open has created its directory")
 	}
-	if _, err := Load(Options{FS: mem, Dir: "store", Config: Config{Durability: 7}}); !errors.Is(err, ErrInvalidOptions) {
+	if _, err := loadLog(Options{FS: mem, Dir: "store", Config: Config{Durability: 7}}); !errors.Is(err, ErrInvalidOptions) {
 		t.Errorf("Load with an unknown durability: %v", err)
 	}
 }

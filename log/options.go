@@ -49,8 +49,8 @@ type Options struct {
 	// BacklogBytesMax makes appends with DurabilityOS wait for a checkpoint when so many bytes were
 	// appended since the last one. The default is no limit.
 	BacklogBytesMax int64
-	// Workers run the background work of several logs. By default Open starts goroutines for each log, and the
-	// callers of a log from Load do that work themselves. With ManualWorkers, Open does no periodic work either.
+	// Workers run the background work of several logs. By default Open starts goroutines for each log. With
+	// ManualWorkers, Open does no periodic work either.
 	Workers *Workers
 	// Now returns the current time. The default is time.Now.
 	Now func() time.Time
@@ -241,8 +241,8 @@ func (c Config) validate() error {
 	return nil
 }
 
-// validateStrictly also refuses settings that do not do what they say. Load accepts those, because programs may
-// have relied on that.
+// validateStrictly also refuses settings that do not do what they say. Load accepts those, because a store
+// may have recorded them.
 func (c Config) validateStrictly() error {
 	switch {
 	case c.SegmentAge < 0:

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -49,13 +50,13 @@ func pieceOf(pos, first int64, batches ...batch.Batch) wal.Piece {
 func TestLoad_SegmentsEndBeforeJournal(t *testing.T) {
 	o := abandoned(t, plain(3, "x"), plain(2, "y"))
 	o.host.Journaled, o.host.JournalEnd = true, 7
-	_, err := Load(o)
+	_, err := loadLog(o)
 	c, ok := errors.AsType[*CorruptionError](err)
 	if !ok || c.Offset != 5 {
 		t.Fatalf("got %v, want damage at offset 5", err)
 	}
 	o.host.JournalEnd = 5
-	l, err := Load(o)
+	l, err := loadLog(o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,11 +74,11 @@ func TestLoad_SegmentsEndBeforeJournal(t *testing.T) {
 func TestLoad_BatchesAboveJournalEnd(t *testing.T) {
 	o := abandoned(t, plain(3, "x"), plain(2, "y"))
 	o.host.Journaled, o.host.JournalEnd = true, 3
-	l, err := Load(o)
+	l, err := loadLog(o)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := l.Recover(t.Context())
+	r, err := owner.Inside(l).Recover(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -124,7 +125,7 @@ func TestLoad_BatchOfAnotherProgram(t *testing.T) {
 			o := o
 			o.host.Pieces = []wal.Piece{pieceOf(size, 3, stamped(second, 3))}
 			o.host.Journaled, o.host.JournalEnd = true, 5
-			l, err := Load(o)
+			l, err := loadLog(o)
 			e, foreign := errors.AsType[*ForeignWriterError](err)
 			if foreign != c.foreign || foreign && (e.Offset != 3 || e.Pos != size) || !foreign && err != nil {
 				t.Fatalf("got %v", err)
@@ -159,7 +160,7 @@ func TestLoad_EmptySegmentWrittenByAnotherProgram(t *testing.T) {
 		if err = errors.Join(err, f.Close()); err != nil {
 			t.Fatal(err)
 		}
-		l, err := Load(o)
+		l, err := loadLog(o)
 		if e, foreign := errors.AsType[*ForeignWriterError](err); foreign != bytes.Equal(there, other) || foreign && (e.Offset != 3 || e.Pos != 0) || !foreign && err != nil {
 			t.Fatalf("with %d bytes there: %v", len(there), err)
 		}
@@ -194,7 +195,7 @@ func TestLoad_ReferenceToLargeBatch(t *testing.T) {
 			o := abandoned(t, c.there...)
 			o.host.Journaled, o.host.JournalEnd = true, 3
 			o.host.References = []storage.Reference{{CRC: large.CRC()}}
-			l, err := Load(o)
+			l, err := loadLog(o)
 			_, foreign := errors.AsType[*ForeignWriterError](err)
 			if foreign != c.foreign || errors.Is(err, ErrCorrupt) != c.corrupt || (err == nil) != (!c.foreign && !c.corrupt) {
 				t.Errorf("loads with %v", err)

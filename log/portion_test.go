@@ -261,7 +261,7 @@ func TestLoad_SkipsReferencesBelowRecoveryPoint(t *testing.T) {
 	o := abandoned(t, plain(3, "x"), plain(3, "y"))
 	o.host.Journaled, o.host.JournalEnd, o.host.Points.RecoveryPoint = true, 6, 3
 	o.host.References = []storage.Reference{{CRC: plain(3, "other").CRC()}} // a comparison would fail
-	l, err := Load(o)
+	l, err := loadLog(o)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -240,7 +240,7 @@ func TestRead_DamagedMarkerExposesNothing(t *testing.T) {
 	for pos := range len(batch.AppendMarker(nil, batch.Marker{})) {
 		b := origin.closedCopy()
 		b.overwrite(path, flipped(b.content(path), size+pos, 0))
-		if b.l, _ = Load(b.o); b.l == nil {
+		if b.l, _ = loadLog(b.o); b.l == nil {
 			continue
 		}
 		if f, err := b.l.Read(0, ReadOptions{Isolation: ReadCommitted, BytesMax: -1}); err == nil && len(consume(f, f.Aborted)) > 0 {

@@ -8,38 +8,21 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
-// Recovery is the result of Recover.
-type Recovery struct {
-	// Unclean is set if the log was not closed cleanly.
-	Unclean bool
-	// CheckedBytes is how much was checked, from the recovery point on.
-	CheckedBytes int64
-	// CutBytes is how much was cut off, without preallocated space.
-	CutBytes int64
-	// CutFiles lists the files that keep what was cut off.
-	CutFiles []string
-	// ValidAfter is set if whole batches were among the bytes that were cut off.
-	ValidAfter bool
-	// StateLost is set if there is no producer snapshot and the start of the log is missing, so that earlier
-	// producers are unknown.
-	StateLost bool
-}
-
 // Recover performs the recovery that Load has planned, and opens the log for appends. It saves a copy of
 // everything that it cuts off. It writes the records above the recovery point again and syncs them, because
 // after a failed flush the page cache can show bytes that the disk does not have. If Recover is interrupted,
-// the next Load and Recover repeat it. A program that keeps the points itself should then record the result of
-// Points.
+// the next Load and Recover repeat it. A host that keeps the points should then record the result of Points.
 //
 // Recover locks the directory until Close or Abandon. It returns ErrLocked if another writer has the directory
 // or has changed the log since Load. It refuses the partitions of a store as Open does.
-func (l *Log) Recover(ctx context.Context) (Recovery, error) {
-	return finished(ctx, l, func() (Recovery, error) { return l.recover(ctx) })
+func (in inside) Recover(ctx context.Context) (loghost.Recovery, error) {
+	return finished(ctx, in.Of, func() (loghost.Recovery, error) { return in.Of.recover(ctx) })
 }
 
 // recover performs Recover. Load has skipped the pieces and references below the log start or the recovery
@@ -52,21 +35,21 @@ func (l *Log) Recover(ctx context.Context) (Recovery, error) {
 //     leaves this to its next checkpoint.
 //  5. Remove the producer snapshots above the log end.
 //  6. Sync the indexes, the leader epochs and the directory, and move the recovery point to the log end.
-func (l *Log) recover(ctx context.Context) (Recovery, error) {
+func (l *Log) recover(ctx context.Context) (loghost.Recovery, error) {
 	l.maintainMu.Lock()
 	defer l.maintainMu.Unlock()
 	if l.o.ReadOnly {
-		return Recovery{}, ErrReadOnly
+		return loghost.Recovery{}, ErrReadOnly
 	}
 	p := l.loader
 	if p == nil {
-		return Recovery{}, errors.New("log: recovered before; load the log again")
+		return loghost.Recovery{}, errors.New("log: recovered before; load the log again")
 	}
 	if l.life.ended() {
-		return Recovery{}, ErrClosed
+		return loghost.Recovery{}, ErrClosed
 	}
 	if err := p.lockDir(); err != nil {
-		return Recovery{}, fmt.Errorf("recover %s: %w", l.o.name(), err)
+		return loghost.Recovery{}, fmt.Errorf("recover %s: %w", l.o.name(), err)
 	}
 	l.loader = nil // the plan is valid only once, because the files change
 	r, err := p.recover(ctx)
@@ -108,7 +91,7 @@ func (p *loader) cutFiles() error {
 	return p.cutErr
 }
 
-func (p *loader) recover(ctx context.Context) (Recovery, error) {
+func (p *loader) recover(ctx context.Context) (loghost.Recovery, error) {
 	l, r := p.log, &p.result
 	r.Unclean = !l.o.host.Clean && !p.isAsClosed()
 	if !p.isCut {

@@ -51,7 +51,7 @@ func TestLoad_EpochsFileUnreadable(t *testing.T) {
 		}
 		return nil
 	}})
-	if _, err := Load(b.o); !errors.Is(err, syscall.EIO) {
+	if _, err := loadLog(b.o); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("got %v, want EIO", err)
 	}
 	b.o.FS = inner

@@ -80,7 +80,7 @@ func TestRepair_OwnLogLosesAnySegment(t *testing.T) {
 		if d.o.host.Points.RecoveryPoint != 100 || d.o.host.Points.LogStart != 0 {
 			t.Errorf("segment %d of %d lost: points %+v", i, n, d.o.host.Points)
 		}
-		l, err := Load(d.readOnly())
+		l, err := loadLog(d.readOnly())
 		d.ok(err)
 		for offset := range int64(100) {
 			f, err := l.Read(offset, ReadOptions{})

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -114,7 +115,7 @@ func (d *damagedLog) repair() *RepairPlan {
 	d.t.Helper()
 	var first *RepairPlan
 	for range 4 {
-		l, refused := Load(d.readOnly())
+		l, refused := loadLog(d.readOnly())
 		if refused == nil {
 			d.ok(l.Abandon())
 		}
@@ -149,9 +150,9 @@ func (d *damagedLog) readOnly() Options {
 func (d *damagedLog) reopen() {
 	d.t.Helper()
 	d.o.host.Clean = false
-	l, err := Load(d.o)
+	l, err := loadLog(d.o)
 	d.ok(err)
-	_, err = l.Recover(d.t.Context())
+	_, err = owner.Inside(l).Recover(d.t.Context())
 	d.ok(err)
 	d.o.host.Points, err = l.Close(d.t.Context())
 	d.ok(err)

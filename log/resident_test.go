@@ -152,7 +152,7 @@ func TestIndexes_WrittenEntriesLeaveMemory(t *testing.T) {
 func TestLoad_DropsWrittenEntries(t *testing.T) {
 	b := newDenseBed(t)
 	b.crash(b.checkpoint())
-	l, err := Load(b.o)
+	l, err := loadLog(b.o)
 	succeed(t, err)
 	b.wantFewEntries(l, "after Load")
 	succeed(t, l.Abandon())

@@ -18,8 +18,7 @@ import (
 // 256 KiB are deleted, so that its files stay in proportion to its records. Retain frees a smaller segment once
 // all its records are deleted.
 //
-// When it returns, the new log start is durable, so the deleted records do not reappear. A program that keeps
-// the points itself must store them in Options.Checkpoints for that, and pass them to the next Load.
+// When it returns, the new log start is durable, so the deleted records do not reappear.
 //
 // As in Kafka, the offset may be inside an ongoing transaction. If that transaction commits, readers see only
 // its remaining records, and EventTransactionCut reports this. To keep ongoing transactions complete, delete

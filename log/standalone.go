@@ -25,8 +25,8 @@ import (
 //	                              lock   points
 //	Open                          yes    in the directory
 //	Load and Recover              yes    in the directory
-//	the same, with Options.Points,
-//	Clean or Checkpoints          yes    kept by the program
+//	the same, with a host's Points,
+//	Clean or Checkpoints          yes    kept by the host
 //	a store                       no     kept by the store
 type standalone struct {
 	lock         *logdir.Lock       // nil unless the directory is locked
@@ -141,7 +141,7 @@ func (o *Options) checkParent() error {
 	case parent.IsStore:
 		return parent.CheckStopped()
 	}
-	return nil // The program manages a directory in Kafka's format, and may hold its lock.
+	return nil // The host manages a directory in Kafka's format, and may hold its lock.
 }
 
 // checkDir disables appends if the log has lost its directory. Files are created, replaced and removed by their

@@ -69,7 +69,6 @@ func (l *Log) Truncate(ctx context.Context, offset int64) error {
 //     because that would undo sequence numbers and transactions. The same applies if the segment to cut has another
 //     hard link, because that would change a backup.
 //   - ErrOwned for a partition in the data directory of a store, a cluster node or Kafka.
-//   - ErrInvalidOptions if the program keeps the points of the log itself.
 //   - The error of ctx if it has ended before the call. Nothing has changed.
 func (l *Log) Rewind(ctx context.Context, offset int64) error {
 	if err := ctx.Err(); err != nil {

@@ -72,8 +72,7 @@ type VerifyReport = storage.VerifyReport
 // is. Above the recovery point it is a normal result of a crash, and is reported as a note, or as a warning if
 // whole batches follow. The log end in the report is the one that recovery would leave.
 //
-// Set Options.Dir, and Config.Compact for a compacted log. Verify also uses FS, Partition and the options that
-// describe the files, such as Points and Clean.
+// Set Options.Dir, and Config.Compact for a compacted log. Verify also uses FS and Partition.
 //
 // An error means that Verify could not finish, and the report has what it found until then. The error is that
 // of ctx or of the file system, ErrInvalidOptions if Dir is missing, or batch.ErrLegacyMagic for a log in a

@@ -261,7 +261,7 @@ func TestVerify_DamagedCrashes(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			l, err := Load(o)
+			l, err := loadLog(o)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -106,10 +106,11 @@ func (b *bed) openLog(tp topic.Partition) {
 	if err := b.fs.Mkdir(tp.String(), 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
 		b.t.Fatal(err)
 	}
-	l, err := log.Load(owner.Inside(&log.Options{FS: b.fs, Dir: tp.String(), Partition: tp, Now: b.o.Now, Config: log.Config{Durability: cmp.Or(b.level, log.DurabilityOS)}}).
-		With(loghost.Options{Points: log.Points{LogStart: b.starts[tp]}}))
+	options := owner.Inside(&log.Options{FS: b.fs, Dir: tp.String(), Partition: tp, Now: b.o.Now, Config: log.Config{Durability: cmp.Or(b.level, log.DurabilityOS)}}).
+		With(loghost.Options{Points: log.Points{LogStart: b.starts[tp]}})
+	l, err := owner.Inside(&options).Load()
 	if err == nil {
-		_, err = l.Recover(context.Background())
+		_, err = owner.Inside(l).Recover(context.Background())
 	}
 	if err != nil {
 		b.t.Fatal(err)

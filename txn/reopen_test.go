@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -225,9 +226,9 @@ func (ones) Uint64() uint64 { return 1<<64 - 1 }
 func (b *bed) reopenState(over vfs.FS) {
 	b.t.Helper()
 	_ = b.logs[stateLog].Abandon()
-	l, err := log.Load(log.Options{FS: over, Dir: stateLog.String(), Partition: stateLog, Now: b.o.Now, Config: log.Config{Durability: cmp.Or(b.level, log.DurabilityOS)}})
+	l, err := owner.Inside(&log.Options{FS: over, Dir: stateLog.String(), Partition: stateLog, Now: b.o.Now, Config: log.Config{Durability: cmp.Or(b.level, log.DurabilityOS)}}).Load()
 	if err == nil {
-		_, err = l.Recover(context.Background())
+		_, err = owner.Inside(l).Recover(context.Background())
 	}
 	if err != nil {
 		b.t.Fatal(err)

@@ -248,7 +248,7 @@ func (v *repairView) planSettled(ctx context.Context, settled repair.Partition, 
 func (v *repairView) load(m datadir.StoredPartition) error {
 	o := log.Options{ReadOnly: true, Now: v.now}
 	owner.Inside(&o).SetSource(v.partition(m).Source)
-	l, err := log.Load(o)
+	l, err := owner.Inside(&o).Load()
 	if err != nil {
 		return err
 	}

@@ -66,7 +66,7 @@ type VerifyOptions struct {
 	// compaction itself if the batches show it.
 	Compacted bool
 	// LogStart reads the recorded log start again, for a directory that may be in use; nil:
-	// that in log.Options.Points is used.
+	// the one that was read first applies.
 	LogStart func() int64
 	// FindingsMax is how many findings are kept; all are counted. 0: 1000.
 	FindingsMax int

@@ -249,7 +249,7 @@ func (g *growth) openLogs(ctx context.Context) ([]*partition, error) {
 	}
 	err := inParallel(len(list), parallelism, func(i int) error {
 		// There is nothing to recover in a new partition, and nothing that a crash could take.
-		l, err := log.Load(loader{c: c, clean: true}.options(g.members[i], log.Points{}))
+		l, err := loader{c: c, clean: true}.load(g.members[i], log.Points{})
 		if err != nil {
 			return err
 		}
@@ -257,7 +257,7 @@ func (g *growth) openLogs(ctx context.Context) ([]*partition, error) {
 		if together {
 			owner.Inside(l).Defer(false, false)
 		}
-		_, err = l.Recover(ctx)
+		_, err = owner.Inside(l).Recover(ctx)
 		return err
 	})
 	if err == nil && together {

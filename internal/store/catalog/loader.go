@@ -57,14 +57,20 @@ func (ld loader) options(m datadir.StoredPartition, points log.Points) log.Optio
 	return o
 }
 
+// load loads the log of a partition, and changes nothing.
+func (ld loader) load(m datadir.StoredPartition, points log.Points) (*log.Log, error) {
+	o := ld.options(m, points)
+	return owner.Inside(&o).Load()
+}
+
 // open loads and recovers the log of a partition on a cluster node.
 func (ld loader) open(m datadir.StoredPartition, points log.Points) (*log.Log, error) {
-	l, err := log.Load(ld.options(m, points))
+	l, err := ld.load(m, points)
 	if err != nil {
 		return nil, err
 	}
 	err = ld.c.recoverRefused(m, l, func() error {
-		_, err := l.Recover(context.Background())
+		_, err := owner.Inside(l).Recover(context.Background())
 		return err
 	})
 	if err != nil {
@@ -103,7 +109,7 @@ func (ld loader) readAround(m datadir.StoredPartition, refusal error) (*log.Log,
 	}
 	if err == nil {
 		var l *log.Log
-		if l, err = log.Load(o); err == nil {
+		if l, err = owner.Inside(&o).Load(); err == nil {
 			return l, refusal
 		}
 	}
@@ -125,7 +131,7 @@ func (ld loader) reload(ctx context.Context, m datadir.StoredPartition, visible 
 	if err := ld.lostRescue(m); err != nil {
 		return nil, err
 	}
-	l, err := log.Load(ld.options(m, c.checkpoints.Get(m.Partition)))
+	l, err := ld.load(m, c.checkpoints.Get(m.Partition))
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +140,7 @@ func (ld loader) reload(ctx context.Context, m datadir.StoredPartition, visible 
 		if err := c.epochs.beginAgain(m, l, visible); err != nil {
 			return err
 		}
-		if _, err := l.Recover(ctx); err != nil {
+		if _, err := owner.Inside(l).Recover(ctx); err != nil {
 			return err
 		}
 		points = l.Points()

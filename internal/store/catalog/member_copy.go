@@ -651,11 +651,11 @@ func readPiece(in *bufio.Reader) (name string, size int64, err error) {
 
 // checkIncoming opens a received partition as after a crash, reads all of it, and closes it cleanly.
 func checkIncoming(ctx context.Context, o log.Options) error {
-	l, err := log.Load(o)
+	l, err := owner.Inside(&o).Load()
 	if err != nil {
 		return err
 	}
-	if _, err = l.Recover(context.WithoutCancel(ctx)); err == nil {
+	if _, err = owner.Inside(l).Recover(context.WithoutCancel(ctx)); err == nil {
 		err = owner.Inside(l).VerifyBatches(ctx, 0, func(int, int64) {})
 	}
 	if err != nil {

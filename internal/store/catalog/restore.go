@@ -125,14 +125,14 @@ func (r *Restoration) closeCleanly(ctx context.Context, d *datadir.Dir, p Bounds
 	}
 	o := log.Options{Config: new(Options).logConfig(p.Topic, m.Topic.Config), Now: r.Now}
 	owner.Inside(&o).SetSource(d.Source(m))
-	l, err := log.Load(o)
+	l, err := owner.Inside(&o).Load()
 	if err != nil {
 		return err
 	}
 	if f := l.Frontiers(); f.LogStart != p.Start || f.LogEnd != p.End {
 		err = fmt.Errorf("%w: %s has the offsets from %d to %d, and not from %d to %d", log.ErrCorrupt, p.Partition, f.LogStart, f.LogEnd, p.Start, p.End)
 	} else {
-		_, err = l.Recover(ctx)
+		_, err = owner.Inside(l).Recover(ctx)
 	}
 	if err == nil {
 		_, err = owner.Inside(l).Close(ctx)

@@ -262,7 +262,7 @@ func (s *startup) load(m datadir.StoredPartition) (*partition, error) {
 		return p, nil
 	}
 	for try := 1; ; try++ {
-		p.log, p.err = log.Load(ld.options(m, c.checkpoints.Get(m.Partition)))
+		p.log, p.err = ld.load(m, c.checkpoints.Get(m.Partition))
 		switch {
 		case p.err == nil && c.o.ReadOnly && try < datadir.LiveTries && p.log.LocalStart() > p.log.Frontiers().LogStart &&
 			s.changedMeanwhile(m.Partition, log.ErrCorrupt):

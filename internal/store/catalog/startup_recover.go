@@ -186,7 +186,7 @@ func (s *startup) recoverAll() error {
 		if p.log == nil {
 			return nil
 		}
-		if _, err := p.log.Recover(context.Background()); err != nil {
+		if _, err := owner.Inside(p.log).Recover(context.Background()); err != nil {
 			if !datadir.ConcernsFile(err) && !errors.Is(err, log.ErrCorrupt) {
 				return err
 			}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -18,9 +19,9 @@ func newLog(t *testing.T) *log.Log {
 	if err := fs.Mkdir("t-0", 0o755); err != nil {
 		t.Fatal(err)
 	}
-	l, err := log.Load(log.Options{FS: fs, Dir: "t-0"})
+	l, err := owner.Inside(&log.Options{FS: fs, Dir: "t-0"}).Load()
 	if err == nil {
-		_, err = l.Recover(context.Background())
+		_, err = owner.Inside(l).Recover(context.Background())
 	}
 	if err != nil {
 		t.Fatal(err)

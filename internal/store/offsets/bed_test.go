@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -90,9 +91,9 @@ func (b *bed) openLogOn(i int, fsys vfs.FS) *log.Log {
 	if err := fsys.SyncDir("."); err != nil {
 		b.t.Fatal(err)
 	}
-	l, err := log.Load(o)
+	l, err := owner.Inside(&o).Load()
 	if err == nil && !o.ReadOnly {
-		_, err = l.Recover(ctx)
+		_, err = owner.Inside(l).Recover(ctx)
 	}
 	if err != nil {
 		b.t.Fatal(err)

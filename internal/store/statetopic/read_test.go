@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
@@ -19,9 +20,9 @@ func newLog(t *testing.T, batches ...[]string) *log.Log {
 	if err := mem.Mkdir("d", 0o755); err != nil {
 		t.Fatal(err)
 	}
-	l, err := log.Load(log.Options{FS: mem, Dir: "d", Partition: topic.Partition{Topic: topic.ConsumerOffsets}})
+	l, err := owner.Inside(&log.Options{FS: mem, Dir: "d", Partition: topic.Partition{Topic: topic.ConsumerOffsets}}).Load()
 	if err == nil {
-		_, err = l.Recover(t.Context())
+		_, err = owner.Inside(l).Recover(t.Context())
 	}
 	if err != nil {
 		t.Fatal(err)

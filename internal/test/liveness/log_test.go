@@ -52,9 +52,9 @@ func (s *singleLog) open() {
 		s.partition.forgetUnacknowledged()
 	}
 	s.partition.forgetVisibility()
-	l, err := log.Load(s.options)
+	l, err := owner.Inside(&s.options).Load()
 	s.h.must("Load", err)
-	_, err = l.Recover(context.Background())
+	_, err = owner.Inside(l).Recover(context.Background())
 	s.h.must("Recover", err)
 	s.log, s.partition.api = l, logAPI{l}
 }

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
@@ -53,10 +54,10 @@ func (h *history) damage(mem *vfs.Mem, p *partition) {
 	if err != nil {
 		h.fail("%s: %v", p.tp, err)
 	}
-	l, err := log.Load(o)
+	l, err := owner.Inside(&o).Load()
 	if errors.Is(err, log.ErrCorrupt) {
 		o.ReadAround = true
-		l, err = log.Load(o)
+		l, err = owner.Inside(&o).Load()
 	}
 	if err != nil {
 		h.fail("%s %s at offset %d does not open: %v", p.tp, what, from, err)

@@ -66,7 +66,7 @@ func (h *history) rebuild(mem *vfs.Mem, p *partition) {
 	}
 	host := owner.Inside(&o).Host()
 	host.Clean, host.Points.RecoveryPoint = false, 0
-	l, err := log.Load(o)
+	l, err := owner.Inside(&o).Load()
 	if err != nil {
 		h.fail("%s does not open without indexes and snapshots: %v", p.tp, err)
 	}

@@ -141,7 +141,7 @@ func (b *bare) open() error {
 	}
 	clean := err == nil
 	for _, tp := range b.order {
-		if b.logs[tp], err = log.Load(b.options(tp, clean)); err != nil {
+		if b.logs[tp], err = owner.Inside(new(b.options(tp, clean))).Load(); err != nil {
 			return err
 		}
 	}
@@ -154,7 +154,7 @@ func (b *bare) open() error {
 		return err
 	}
 	for _, tp := range b.order {
-		if _, err := b.logs[tp].Recover(context.Background()); err != nil {
+		if _, err := owner.Inside(b.logs[tp]).Recover(context.Background()); err != nil {
 			return err
 		}
 		b.points[tp] = b.logs[tp].Points()
@@ -228,11 +228,11 @@ func (b *bare) reopen(tp topic.Partition) error {
 		_ = l.Abandon() // it failed before
 	}
 	delete(b.logs, tp)
-	l, err := log.Load(b.options(tp, false))
+	l, err := owner.Inside(new(b.options(tp, false))).Load()
 	if err != nil {
 		return err
 	}
-	if _, err = l.Recover(context.Background()); err == nil {
+	if _, err = owner.Inside(l).Recover(context.Background()); err == nil {
 		err = b.Record(context.Background(), tp, l.Points())
 	}
 	if err != nil {

@@ -113,8 +113,9 @@ func (o opening) each(t testing.TB) *opened {
 		if err != nil || !e.IsDir() {
 			continue
 		}
-		l, err := log.Load(owner.Inside(&log.Options{FS: vfs.Machine(), Dir: filepath.Join(o.dir, e.Name()), Partition: tp, Config: log.Config{IndexIntervalBytes: int(o.history.interval(tp.Topic)), Durability: log.DurabilityOS}, ReadOnly: o.readOnly, Now: func() time.Time { return time.UnixMilli(o.now) }, Events: d.event}).
-			With(loghost.Options{Clean: o.clean, Points: o.points[tp]}))
+		options := owner.Inside(&log.Options{FS: vfs.Machine(), Dir: filepath.Join(o.dir, e.Name()), Partition: tp, Config: log.Config{IndexIntervalBytes: int(o.history.interval(tp.Topic)), Durability: log.DurabilityOS}, ReadOnly: o.readOnly, Now: func() time.Time { return time.UnixMilli(o.now) }, Events: d.event}).
+			With(loghost.Options{Clean: o.clean, Points: o.points[tp]})
+		l, err := owner.Inside(&options).Load()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -122,7 +123,7 @@ func (o opening) each(t testing.TB) *opened {
 		if o.readOnly {
 			continue
 		}
-		if _, err := l.Recover(t.Context()); err != nil {
+		if _, err := owner.Inside(l).Recover(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -416,7 +416,7 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 	"Log.Close":            func(ctx context.Context, b *hungBed) { _, _ = b.log.Close(ctx) },
 	"Log.DeleteRecords":    func(ctx context.Context, b *hungBed) { _, _ = b.log.DeleteRecords(ctx, 1) },
 	"Log.DeleteSuperseded": func(ctx context.Context, b *hungBed) { _, _ = owner.Inside(b.log).DeleteSuperseded(ctx, 1) },
-	"Log.Recover":          func(ctx context.Context, b *hungBed) { _, _ = b.log.Recover(ctx) },
+	"Log.Recover":          func(ctx context.Context, b *hungBed) { _, _ = owner.Inside(b.log).Recover(ctx) },
 	"Log.Retain":           func(ctx context.Context, b *hungBed) { _, _ = b.log.Retain(ctx) },
 	"Log.Sync":             func(ctx context.Context, b *hungBed) { _ = b.log.Sync(ctx) },
 	"Log.Truncate": func(ctx context.Context, b *hungBed) {

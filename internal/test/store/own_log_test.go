@@ -121,10 +121,11 @@ func TestOwnLog_ExcludesStore(test *testing.T) {
 	if _, err := log.Open("data/other-0", log.Options{FS: t.mem}); !errors.Is(err, log.ErrLocked) {
 		t.Errorf("Open of a new partition in a running store: %v", err)
 	}
-	loaded, err := log.Load(owner.Inside(&log.Options{FS: t.mem, Dir: sharedDir}).
-		With(loghost.Options{Points: log.Points{Listed: true}}))
+	options := owner.Inside(&log.Options{FS: t.mem, Dir: sharedDir}).
+		With(loghost.Options{Points: log.Points{Listed: true}})
+	loaded, err := owner.Inside(&options).Load()
 	t.ok(err)
-	if _, err := loaded.Recover(t.Context()); !errors.Is(err, log.ErrLocked) {
+	if _, err := owner.Inside(loaded).Recover(t.Context()); !errors.Is(err, log.ErrLocked) {
 		t.Errorf("Recover in a running store: %v", err)
 	}
 	reader, err := log.Open(sharedDir, log.Options{FS: t.mem, ReadOnly: true})

@@ -308,7 +308,7 @@ func TestOwnPoint_PassedByCleaner(t *testing.T) {
 	_, err := s.Compact(t.Context(), d.tp, oncelog.CompactOptions{Active: true})
 	d.ok(err)
 	d.wantOffsets(9)
-	l, err := log.Load(o)
+	l, err := owner.Inside(&o).Load()
 	d.ok(err)
 	d.ok(errors.Join(l.Abandon(), s.Close(t.Context())))
 }
