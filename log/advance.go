@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/invariant"
 	"github.com/oncelog/oncelog/internal/partition/freeing"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/internal/appendlock"
@@ -439,7 +440,7 @@ func (t *traffic) restart(now time.Time, appended int64) { *t = traffic{began: n
 // disk full. It takes the space of removed segments too. All logs with the same Workers share one.
 type advanceSet struct {
 	// Both are nil for a log without Workers.
-	room  *Room
+	room  *loghost.Room
 	freer *freeing.Freer
 
 	// withheld counts the appends that are repeated after giveBack. No log allocates in advance meanwhile.
@@ -517,8 +518,8 @@ func (s *advanceSet) giveBack() bool {
 	if freed {
 		s.given.Add(1)
 	}
-	if freed && s.room != nil && s.room.IsShort() {
-		s.room.keeper.Regain()
+	if freed && s.room != nil {
+		s.room.NotifySpace()
 	}
 	return s.given.Load() != before
 }

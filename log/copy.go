@@ -20,49 +20,26 @@ import (
 	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 
-// Copy copies a log while the log is in use. It must be used by one goroutine at a time.
-//
-// Deprecated: only a store needs this.
-type Copy struct {
-	log     *Log
-	at      Frontiers               // what the copy contains; set by CutCopies
-	epochs  []checkpoint.EpochEntry // those of the log at that instant; set by CutCopies
-	first   int64                   // base offset of the first segment when the copy began
-	from    int64                   // first offset that the producer snapshots need; segments are copied from there on
-	to      CopyOptions
-	made    Copied
-	spared  spared // guarded by the lock of log.copies
-	refused error  // why the copy has not begun, or nil
-}
-
-// CopyOptions say where a copy goes.
-//
-// Deprecated: only a store needs this.
-type CopyOptions struct {
-	FS  vfs.FS // of the log and of the copy
-	Dir string // of the copied partition; the directory exists and has no segments
-	// Recorded is the recovery point from which the original would recover after a crash. The
-	// file of a segment that ends below it does not change any more, so the copy shares it.
-	Recorded int64
-}
-
-// Copied is the result of Copy.Write.
-//
-// Deprecated: only a store needs this.
-type Copied struct {
-	Points Points // of the copy
-	Bytes  int64  // of its segments
-	Shared int64  // of these, in files that it shares with the original
+// logCopy implements loghost.Copy.
+type logCopy struct {
+	log    *Log
+	at     Frontiers               // what the copy contains; set by CutCopies
+	epochs []checkpoint.EpochEntry // those of the log at that instant; set by CutCopies
+	first  int64                   // base offset of the first segment when the copy began
+	from   int64                   // first offset that the producer snapshots need; segments are copied from there on
+	to     loghost.CopyOptions
+	made   loghost.Copied
+	spared spared // guarded by the lock of log.copies
 }
 
 // beginCopy begins a copy; the caller ends it with End. Until then the log replaces and removes no segments
 // and no producer snapshots: a deletion of records raises the log start at once, but the files
 // are removed by the next deletion after End. On a full disk they are removed all the same,
 // so that the log takes appends again, and the copy fails. See also sender.AllowRemoval.
-func (l *Log) beginCopy() *Copy {
+func (l *Log) beginCopy() *logCopy {
 	l.copies.Add(1)
 	l.swaps.await()
-	c := &Copy{log: l}
+	c := &logCopy{log: l}
 	if segments := l.view.Load().segments; len(segments) > 0 {
 		c.first = segments[0].Base
 	}
@@ -72,32 +49,23 @@ func (l *Log) beginCopy() *Copy {
 // CutCopies fixes what each of several copies, of different logs, contains: what readers can
 // see of all the logs at one instant. That is a prefix of what was published in them. Appends
 // wait while the frontiers are read, some nanoseconds per log.
-//
-// Deprecated: only a store needs this.
-func CutCopies(copies []*Copy) {
+func (inside) CutCopies(copies []loghost.Copy) {
 	all := make([]*frontier.Frontiers, len(copies))
 	for i, c := range copies {
-		all[i] = &c.log.front
+		all[i] = &c.(*logCopy).log.front
 	}
 	frontier.AtOneInstant(all, func() {
-		for _, c := range copies {
+		for _, begun := range copies {
+			c := begun.(*logCopy)
 			c.at, c.epochs = c.log.Frontiers(), c.log.epochs.Known()
 		}
 	})
 }
 
-// Write makes the copy: the log from its start to the high watermark as of CutCopies, in the
-// state of a log that was closed cleanly. When it returns without error the copy is durable,
-// except for the name of its directory.
-//
-// Errors: ErrClosed, also if the topic was deleted meanwhile; ErrNoSpace; that of ctx;
-// a *CorruptionError if the end of the log cannot be read.
-func (c *Copy) Write(ctx context.Context, to CopyOptions) (Copied, error) {
-	if c.refused != nil {
-		return Copied{}, c.refused
-	}
+// Write implements loghost.Copy.
+func (c *logCopy) Write(ctx context.Context, to loghost.CopyOptions) (loghost.Copied, error) {
 	c.to = to
-	c.made = Copied{Points: Points{RecoveryPoint: c.at.HighWatermark, LogStart: c.at.LogStart, HighWatermark: c.at.HighWatermark,
+	c.made = loghost.Copied{Points: Points{RecoveryPoint: c.at.HighWatermark, LogStart: c.at.LogStart, HighWatermark: c.at.HighWatermark,
 		Listed: c.log.o.host.Points.Listed || c.log.isTiered.Load()}}
 	err := c.producers()
 	if err == nil {
@@ -113,26 +81,22 @@ func (c *Copy) Write(ctx context.Context, to CopyOptions) (Copied, error) {
 		err = c.finish(ctx)
 	}
 	if err != nil {
-		return Copied{}, fmt.Errorf("copy %s: %w", c.log.o.Partition, vfs.NoSpace(err))
+		return loghost.Copied{}, fmt.Errorf("copy %s: %w", c.log.o.Partition, vfs.NoSpace(err))
 	}
 	return c.made, nil
 }
 
-// End ends the copy. The log may remove files again.
-func (c *Copy) End() {
-	if c.refused == nil {
-		c.log.copies.end(c)
-	}
-}
+// End implements loghost.Copy.
+func (c *logCopy) End() { c.log.copies.end(c) }
 
 // producers copies the producer snapshots up to the end of the copy. The newest one and the
 // batches after it determine the producer state at that end.
-func (c *Copy) producers() error {
+func (c *logCopy) producers() error {
 	return c.eachSnapshot(func(name string, b []byte) error { return vfs.WriteTemp(c.to.FS, filepath.Join(c.to.Dir, name), b) })
 }
 
 // eachSnapshot calls write with these snapshots, and sets from.
-func (c *Copy) eachSnapshot(write func(name string, b []byte) error) error {
+func (c *logCopy) eachSnapshot(write func(name string, b []byte) error) error {
 	entries, err := c.to.FS.ReadDir(c.log.o.Dir)
 	if err != nil {
 		return err
@@ -164,7 +128,7 @@ var errDeleted = errors.New("log: segments were deleted before they were copied;
 
 // segments copies the segments from the newest to the oldest, because another process that
 // deletes segments meanwhile deletes the oldest.
-func (c *Copy) segments(ctx context.Context) error {
+func (c *logCopy) segments(ctx context.Context) error {
 	v, end := c.view(), c.at.HighWatermark
 	if len(v.segments) == 0 { // a read-only log does not create the segment that a crash has left it without
 		return nil
@@ -197,7 +161,7 @@ func (c *Copy) segments(ctx context.Context) error {
 }
 
 // segment copies the part of a segment below the offset next.
-func (c *Copy) segment(ctx context.Context, base, next int64, last bool) error {
+func (c *logCopy) segment(ctx context.Context, base, next int64, last bool) error {
 	s, h, err := c.pin(base)
 	if err != nil {
 		return err
@@ -237,7 +201,7 @@ func (c *Copy) segment(ctx context.Context, base, next int64, last bool) error {
 
 // pin acquires the segment at base from the current list: a truncation above the end of the
 // copy may have replaced the last segment.
-func (c *Copy) pin(base int64) (s *segment.Segment, h *segment.Handle, err error) {
+func (c *logCopy) pin(base int64) (s *segment.Segment, h *segment.Handle, err error) {
 	err = c.log.withView(func(*view) error {
 		v := c.view()
 		i := v.find(base)
@@ -301,7 +265,7 @@ func copyHead(ctx context.Context, fsys vfs.FS, path string, from vfs.File, size
 
 // finish opens the copy as after a crash, with all of it below the recovery point, and closes
 // it. That writes the producer snapshot at its end, and verifies that the copy can be opened.
-func (c *Copy) finish(ctx context.Context) error {
+func (c *logCopy) finish(ctx context.Context) error {
 	o := c.log.o
 	options := Options{
 		FS: c.to.FS, Dir: c.to.Dir, Partition: o.Partition, Config: c.log.Config(), Now: o.Now, isCopy: true,
@@ -319,7 +283,7 @@ func (c *Copy) finish(ctx context.Context) error {
 }
 
 // view returns the segments of the log, preceded by those of the copy that the log has removed.
-func (c *Copy) view() *view {
+func (c *logCopy) view() *view {
 	v := c.log.view.Load() // first: a segment is handed over before it leaves the log
 	c.log.copies.mu.Lock()
 	defer c.log.copies.mu.Unlock()
@@ -344,14 +308,14 @@ type copySet struct {
 	atomic.Int32 // their number; no segment is replaced and no producer snapshot is removed until it is 0
 
 	mu       sync.Mutex // guards yielding and their fields spared; held while a segment is opened or closed
-	yielding []*Copy    // those that allow the removal of segments
+	yielding []*logCopy // those that allow the removal of segments
 }
 
 // end removes a copy from the set.
-func (set *copySet) end(c *Copy) {
+func (set *copySet) end(c *logCopy) {
 	set.mu.Lock()
 	defer set.mu.Unlock()
-	set.yielding = slices.DeleteFunc(set.yielding, func(other *Copy) bool { return other == c })
+	set.yielding = slices.DeleteFunc(set.yielding, func(other *logCopy) bool { return other == c })
 	c.spared.closeAll()
 	set.Add(-1)
 }
@@ -384,8 +348,8 @@ func (l *Log) spareForCopies(n int) int {
 	defer set.mu.Unlock()
 	segments := l.view.Load().segments
 	for i, in := range segments[:n] {
-		has := func(c *Copy) bool { return in.Base <= c.at.HighWatermark }
-		if slices.ContainsFunc(set.yielding, func(c *Copy) bool { return has(c) && !c.spared.done[in] && !c.spared.keep(in) }) {
+		has := func(c *logCopy) bool { return in.Base <= c.at.HighWatermark }
+		if slices.ContainsFunc(set.yielding, func(c *logCopy) bool { return has(c) && !c.spared.done[in] && !c.spared.keep(in) }) {
 			return i
 		}
 		for _, c := range set.yielding {

@@ -9,6 +9,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/cleaner"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/logscan/repair"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
@@ -19,10 +20,10 @@ import (
 
 // sender hands a Copy to another node of a cluster. It checks every batch that it sends. The bytes
 // that its callbacks get are valid until they return.
-type sender struct{ copy *Copy }
+type sender struct{ copy *logCopy }
 
 // Send returns the sender of a copy of this log, after CutCopies.
-func (in inside) Send(c *Copy) sender { return sender{c} }
+func (in inside) Send(c loghost.Copy) sender { return sender{c.(*logCopy)} }
 
 // Frontiers returns what the copy has: the offsets from LogStart to HighWatermark.
 func (s sender) Frontiers() Frontiers { return s.copy.at }

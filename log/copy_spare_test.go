@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 )
 
@@ -18,7 +19,7 @@ func spareThree(t *testing.T) (*bed, sender) {
 	}
 	c := b.l.beginCopy()
 	t.Cleanup(c.End)
-	CutCopies([]*Copy{c})
+	inside{}.CutCopies([]loghost.Copy{c})
 	sender{c}.AllowRemoval()
 	if _, err := b.l.DeleteRecords(t.Context(), 9); err != nil {
 		t.Fatal(err)
@@ -54,7 +55,7 @@ func TestCopy_SegmentsStayInTheLogWithoutDescriptors(t *testing.T) {
 	if err := b.fs.Mkdir("copy", 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if made, err := s.copy.Write(t.Context(), CopyOptions{FS: b.fs, Dir: "copy"}); err != nil || made.Bytes != 3*int64(len(plain(3, "x"))) {
+	if made, err := s.copy.Write(t.Context(), loghost.CopyOptions{FS: b.fs, Dir: "copy"}); err != nil || made.Bytes != 3*int64(len(plain(3, "x"))) {
 		t.Errorf("it has copied %d bytes: %v", made.Bytes, err)
 	}
 }

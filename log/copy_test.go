@@ -10,6 +10,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -21,7 +22,7 @@ func BenchmarkCutCopies(b *testing.B) {
 	for _, n := range []int{10, 100, 1000} {
 		b.Run(fmt.Sprint("partitions=", n), func(b *testing.B) {
 			fs := vfs.NewMem()
-			copies := make([]*Copy, n)
+			copies := make([]loghost.Copy, n)
 			for i := range copies {
 				tp := topic.Partition{Topic: "t", Index: int32(i)}
 				if err := fs.Mkdir(tp.String(), 0o755); err != nil {
@@ -39,7 +40,7 @@ func BenchmarkCutCopies(b *testing.B) {
 			}
 			b.ReportAllocs()
 			for b.Loop() {
-				CutCopies(copies)
+				inside{}.CutCopies(copies)
 			}
 		})
 	}
@@ -58,8 +59,8 @@ func TestCopy_ProducersBelowLogStart(t *testing.T) {
 	}
 	c := b.l.beginCopy()
 	defer c.End()
-	CutCopies([]*Copy{c})
-	made, err := c.Write(t.Context(), CopyOptions{FS: b.fs, Dir: "copy"})
+	inside{}.CutCopies([]loghost.Copy{c})
+	made, err := c.Write(t.Context(), loghost.CopyOptions{FS: b.fs, Dir: "copy"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,11 +91,11 @@ func TestCopy_EpochsBesideDeletion(t *testing.T) {
 	}
 	c := b.l.beginCopy()
 	defer c.End()
-	CutCopies([]*Copy{c})
+	inside{}.CutCopies([]loghost.Copy{c})
 	if _, err := b.l.DeleteRecords(t.Context(), 5); err != nil {
 		t.Fatal(err)
 	}
-	made, err := c.Write(t.Context(), CopyOptions{FS: b.fs, Dir: "copy"})
+	made, err := c.Write(t.Context(), loghost.CopyOptions{FS: b.fs, Dir: "copy"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,7 +113,7 @@ func TestCopy_FileCutAboveItsEnd(t *testing.T) {
 	b.append(first)
 	c := b.l.beginCopy()
 	defer c.End()
-	CutCopies([]*Copy{c})
+	inside{}.CutCopies([]loghost.Copy{c})
 	b.append(idempotent(batch.Producer{ID: 7}, 3, 3))
 	_, err := b.l.Checkpoint(t.Context())
 	if err := errors.Join(err, b.fs.Mkdir("copy", 0o755)); err != nil {
@@ -125,7 +126,7 @@ func TestCopy_FileCutAboveItsEnd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if made, err := c.Write(t.Context(), CopyOptions{FS: b.fs, Dir: "copy"}); err != nil || made.Bytes != int64(len(first)) {
+	if made, err := c.Write(t.Context(), loghost.CopyOptions{FS: b.fs, Dir: "copy"}); err != nil || made.Bytes != int64(len(first)) {
 		t.Errorf("copied %d bytes, %v, want %d", made.Bytes, err, len(first))
 	}
 }

@@ -71,9 +71,9 @@ func (in inside) Ended() bool { return in.Of.life.ended() }
 // when it ends.
 func (in inside) Frozen() bool { return in.Of.appendMu.IsFrozen() }
 
-// BeginCopy begins a copy; see Copy. Until Copy.End the log removes no segments and no producer
+// BeginCopy begins a copy; see loghost.Copy. Until Copy.End the log removes no segments and no producer
 // snapshots, unless the disk is full.
-func (in inside) BeginCopy() *Copy { return in.Of.beginCopy() }
+func (in inside) BeginCopy() loghost.Copy { return in.Of.beginCopy() }
 
 // Refusals returns the refused batches that the log expects to be sent again, for the log that
 // replaces it.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -246,7 +247,7 @@ func TestIndexes_CopyOutlastsTheirFiles(t *testing.T) {
 	b.closeIdle()
 	c := b.l.beginCopy()
 	defer c.End()
-	CutCopies([]*Copy{c})
+	inside{}.CutCopies([]loghost.Copy{c})
 	sender{c}.AllowRemoval()
 	_, err := b.l.DeleteRecords(t.Context(), 3*denseRounds)
 	succeed(t, err)
@@ -255,7 +256,7 @@ func TestIndexes_CopyOutlastsTheirFiles(t *testing.T) {
 	}
 
 	succeed(t, b.fs.Mkdir("copy", 0o755))
-	_, err = c.Write(t.Context(), CopyOptions{FS: b.fs, Dir: "copy"})
+	_, err = c.Write(t.Context(), loghost.CopyOptions{FS: b.fs, Dir: "copy"})
 	succeed(t, err)
 	txns, err := vfs.ReadFile(b.fs, "copy/"+segment.FileName(0, segment.KindTxnIndex), 1<<20)
 	if err != nil || len(txns) != denseRounds*index.TxnEntrySize {

@@ -4,104 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
 
-	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/quorum"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 
-// Room coordinates how the logs of a store react to a full disk. During a shortage of space,
-// new data is refused with ErrNoSpace. So the remaining space is available for data that was
-// accepted before, and for operations that free more.
-//
-// Deprecated: only a store needs this.
-type Room struct {
-	keeper Keeper // set by Keep; nil: no shortage is ever declared, because nothing would end it
-
-	short atomic.Bool
-	began wait.Signal  // a shortage has begun
-	given atomic.Int64 // how often the keeper released its space
-
-	need vfs.Need // what the disk has refused, with or without a shortage
-}
-
-// Keeper reserves some space of a disk for operations that free more.
-//
-// Deprecated: only a store needs this.
-type Keeper interface {
-	// GiveUp releases that space and reports whether there was any.
-	GiveUp() bool
-	// Regain reserves it again if the disk has enough space, and then ends the shortage.
-	Regain()
-}
-
-// halvingKeeper is the Keeper of a store, which releases its space in two halves.
-type halvingKeeper interface {
-	// IsWhole reports whether the keeper holds all of its space.
-	IsWhole() bool
-	// GiveHalf is GiveUp, but never releases the second half.
-	GiveHalf() bool
-	// MayTake reports whether batches may take n bytes of the space that the keeper has released.
-	MayTake(n int64) bool
-}
-
-// Keep sets the keeper. Call it before the first log is loaded.
-func (r *Room) Keep(k Keeper) { r.keeper = k }
-
-// Given begins a shortage after the keeper released space.
-func (r *Room) Given() {
-	r.given.Add(1)
-	r.RunOut()
-}
-
-// RunOut begins a shortage, because there is no space for data that was accepted.
-func (r *Room) RunOut() {
-	if r.keeper != nil {
-		r.short.Store(true)
-		r.began.Notify()
-	}
-}
-
-// End ends a shortage.
-func (r *Room) End() { r.short.Store(false) }
-
-// IsShort reports whether there is a shortage. It takes no lock.
-func (r *Room) IsShort() bool { return r.short.Load() }
-
-// isExposed reports whether the free space may be that of the keeper. A store that is starting or stopping has a
-// shortage even while its keeper holds all of its space.
-func (r *Room) isExposed() bool {
-	if !r.IsShort() {
-		return false
-	}
-	keeper, ok := r.keeper.(halvingKeeper)
-	return !ok || !keeper.IsWhole()
-}
-
 // mayTake reports whether batches may take n more bytes of the disk while the reserve is exposed.
-func (w *Workers) mayTake(n int64) bool {
-	if w == nil {
-		return true
-	}
-	keeper, ok := w.room.keeper.(halvingKeeper)
-	return !ok || keeper.MayTake(n)
-}
-
-// Short returns a channel that is closed when a shortage begins.
-func (r *Room) Short() <-chan struct{} {
-	began := r.began.Next()
-	if r.IsShort() {
-		r.began.Notify()
-	}
-	return began
-}
+func (w *Workers) mayTake(n int64) bool { return w == nil || w.room.MayTake(n) }
 
 // Room returns the Room that all logs of these workers share.
-//
-// Deprecated: only a store needs this.
-func (w *Workers) Room() *Room { return &w.room }
+func (in workersInside) Room() *loghost.Room { return &in.Of.room }
 
 // Need returns what the disk has refused the logs of w.
 func (in workersInside) Need() *vfs.Need { return in.Of.need() }
@@ -111,7 +25,7 @@ func (w *Workers) need() *vfs.Need {
 	if w == nil {
 		return nil
 	}
-	return &w.room.need
+	return &w.room.Need
 }
 
 // noteNeed records that so many bytes got ErrNoSpace, unless the reason is not the log's own disk.
@@ -158,7 +72,7 @@ const reserveTries = 4
 // reserveReleases returns how often the store has released reserved space.
 func (w *Workers) reserveReleases() int64 {
 	if w != nil {
-		return w.room.given.Load()
+		return w.room.Releases()
 	}
 	return 0
 }
@@ -169,14 +83,10 @@ func (w *Workers) releaseReserve(given int64, keepHalf bool) bool {
 	if w == nil {
 		return false
 	}
-	if w.room.keeper == nil { // Otherwise the keeper begins with this space.
+	if !w.room.HasKeeper() { // Otherwise the keeper begins with this space.
 		return w.advances.giveBack()
 	}
-	release := w.room.keeper.GiveUp
-	if keeper, ok := w.room.keeper.(halvingKeeper); ok && keepHalf {
-		release = keeper.GiveHalf
-	}
-	return w.reserveReleases() != given || release() || w.reserveReleases() != given
+	return w.reserveReleases() != given || w.room.Release(keepHalf) || w.reserveReleases() != given
 }
 
 // reservedSpace helps a reserved append on a full disk.
@@ -221,8 +131,8 @@ func (l *Log) freeJournalFor(ctx context.Context, p frontier.Target) bool {
 
 // notifySpace notifies the store that there may be more space.
 func (w *Workers) notifySpace() {
-	if w != nil && w.room.IsShort() {
-		w.room.keeper.Regain()
+	if w != nil {
+		w.room.NotifySpace()
 	}
 }
 

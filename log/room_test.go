@@ -3,13 +3,15 @@ package log
 import (
 	"sync"
 	"testing"
+
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 )
 
 // TestRoom_EndsWhileItRunsOut begins and ends shortages concurrently. The channel of Short must be closed
 // exactly during a shortage.
 func TestRoom_EndsWhileItRunsOut(t *testing.T) {
-	var r Room
-	r.Keep(struct{ Keeper }{})
+	var r loghost.Room
+	r.Keep(struct{ loghost.Keeper }{})
 	for range 100 {
 		var group sync.WaitGroup
 		for _, change := range []func(){r.RunOut, r.End, r.RunOut, r.End} {

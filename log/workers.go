@@ -16,6 +16,7 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/basics/work"
 	"github.com/oncelog/oncelog/internal/partition/freeing"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/log/internal/frontier"
 	"github.com/oncelog/oncelog/log/internal/throttle"
@@ -36,7 +37,7 @@ type Workers struct {
 	group sync.WaitGroup
 
 	wakes    *frontier.WakeQueue
-	room     Room
+	room     loghost.Room
 	advances advanceSet
 	cuts     sync.RWMutex       // see loader.applyCut
 	throttle *throttle.Throttle // see workersInside.Throttle; may be nil

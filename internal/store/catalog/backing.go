@@ -180,7 +180,7 @@ func (b *backing) osPartitions() (n int) {
 // is being created, a log is not settled, or the device is full. It is for simulations.
 func (c *Catalog) Starting() bool {
 	b := c.backing
-	if c.workers != nil && c.workers.Room().IsShort() {
+	if c.workers != nil && owner.Inside(c.workers).Room().IsShort() {
 		return true
 	}
 	if b == nil {
@@ -221,7 +221,7 @@ func (b *backing) resume() error {
 	}
 	// On a full device the space of the mapped file goes to the reserve, without which no
 	// topic could be deleted.
-	if b.c.reserve.Regain(); b.c.workers.Room().IsShort() || wal.IsSetAside(b.c.fs, b.c.dir) {
+	if b.c.reserve.Regain(); owner.Inside(b.c.workers).Room().IsShort() || wal.IsSetAside(b.c.fs, b.c.dir) {
 		return b.yieldMappedFile()
 	}
 	err := vfs.SyncCause(b.mapFile())

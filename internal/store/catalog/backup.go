@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/leaderepoch"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/store/datadir"
@@ -31,7 +32,7 @@ type backup struct {
 	manifest   *datadir.Manifest // of the copy
 	epochs     leaderepoch.Table // of the copy
 	members    []*partition
-	copies     []*log.Copy       // of members; nil for those that are not served
+	copies     []loghost.Copy    // of members; nil for those that are not served
 	recorded   []log.Points      // of members
 	cleaned    []byte            // the cleaner's checkpoint at the cut; nil: there is none
 	durable    bool              // recorded is durable, so that recovery would start from it
@@ -130,15 +131,15 @@ func (b *backup) cut(ctx context.Context) error {
 	if err := b.cutRefused(); err != nil {
 		return err
 	}
-	var begun []*log.Copy
-	b.copies = make([]*log.Copy, len(b.members))
+	var begun []loghost.Copy
+	b.copies = make([]loghost.Copy, len(b.members))
 	for i, p := range b.members {
 		if p.log != nil {
 			b.copies[i] = owner.Inside(p.log).BeginCopy()
 			begun = append(begun, b.copies[i])
 		}
 	}
-	log.CutCopies(begun)
+	anyLog.CutCopies(begun)
 	for i, p := range b.members {
 		if p.log != nil {
 			owner.Inside(p.log).Send(b.copies[i]).AllowRemoval()
@@ -228,7 +229,7 @@ func (b *backup) copyPartition(ctx context.Context, i int) (SnapshotPartition, l
 	if err := copyMetadata(b.fs, from, to); err != nil {
 		return made, log.Points{}, err
 	}
-	o := log.CopyOptions{FS: b.fs, Dir: to}
+	o := loghost.CopyOptions{FS: b.fs, Dir: to}
 	if b.durable {
 		o.Recorded = b.recorded[i].RecoveryPoint
 	}

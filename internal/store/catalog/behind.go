@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
@@ -15,7 +16,7 @@ import (
 // serve sooner after a crash. See startup.deferSyncs.
 type deferredSyncs struct {
 	store      syncStore
-	room       *log.Room
+	room       *loghost.Room
 	background context.Context
 	pending    atomic.Bool // some may be left
 }

@@ -97,7 +97,7 @@ func (c *Catalog) checkpointEach(ctx context.Context, n int, do func(i int) erro
 
 // dueShare returns the share of its logs that a checkpoint must have begun after some time and some flushed bytes.
 func (c *Catalog) dueShare(elapsed time.Duration, flushed int64) float64 {
-	isShort := c.workers != nil && c.workers.Room().IsShort()
+	isShort := c.workers != nil && owner.Inside(c.workers).Room().IsShort()
 	limit := min(pacedTime, c.o.CheckpointInterval/pacedIntervalShare)
 	if isShort || elapsed >= limit || c.space.waiters.Load() > 0 || c.closed.Load() {
 		return 1

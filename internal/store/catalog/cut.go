@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/datadir"
@@ -53,7 +54,7 @@ type CutPartition struct {
 	Log   *log.Log
 	Files CutFiles
 
-	copy *log.Copy // nil after Release
+	copy loghost.Copy // nil after Release
 }
 
 // CutFiles reads the parts of a partition as of a Cut. See log/copy_send.go.
@@ -87,14 +88,14 @@ func (c *Catalog) Cut(ctx context.Context) (*Cut, error) {
 		return nil, fmt.Errorf("%s is not available: %w", members[i].Partition, members[i].err)
 	}
 	cut := &Cut{syncLogs: c.SyncLogs, Root: Root{Manifest: c.copiedManifest(), Meta: meta, Spans: c.o.Clock.Spans()}}
-	epochs, copies := c.epochs.forCopy(cut.Manifest, members), make([]*log.Copy, len(members))
+	epochs, copies := c.epochs.forCopy(cut.Manifest, members), make([]loghost.Copy, len(members))
 	for i, p := range members {
 		cleaned := c.checkpoints.Cleaned(p.Partition) // first: the cleaner raises it after its swap
 		copies[i] = owner.Inside(p.log).BeginCopy()
 		cut.Partitions = append(cut.Partitions, &CutPartition{Log: p.log, copy: copies[i],
 			Bounds: Bounds{Partition: p.Partition, Cleaned: cleaned, Epoch: epochs[cut.Manifest.EpochKey(p.Partition)].Epoch}})
 	}
-	log.CutCopies(copies)
+	anyLog.CutCopies(copies)
 	for _, p := range cut.Partitions {
 		files := owner.Inside(p.Log).Send(p.copy)
 		files.AllowRemoval()

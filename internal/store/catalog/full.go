@@ -32,7 +32,7 @@ func (c *Catalog) Space() (s Space) {
 	}
 	j := c.journal()
 	needed := c.neededBytes()
-	s.IsFull = needed > 0 || c.workers.Room().IsShort() || (j != nil && j.IsOutOfSpace())
+	s.IsFull = needed > 0 || owner.Inside(c.workers).Room().IsShort() || (j != nil && j.IsOutOfSpace())
 	if s.IsFull && !c.reserve.lacksFile.Load() { // More bytes would not help then.
 		s.Missing = needed + c.reserve.lacked.Load()
 	}
@@ -75,7 +75,7 @@ func (c *Catalog) regainRoom() {
 		owner.Inside(c.workers).GiveBack()
 		j.TryFlush()
 	}
-	if c.workers.Room().IsShort() {
+	if owner.Inside(c.workers).Room().IsShort() {
 		owner.Inside(c.workers).GiveBack()
 		c.reserve.Regain()
 		c.deferred.catchUp(func(*log.Log) bool { return true })

@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/quorum"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/store/datadir"
@@ -65,8 +66,8 @@ type Source struct {
 
 	mu      sync.Mutex // guards all below; held during an answer
 	list    []*partition
-	copies  []*log.Copy // of list; nil for those that are behind or passed
-	opened  *partition  // see readable
+	copies  []loghost.Copy // of list; nil for those that are behind or passed
+	opened  *partition     // see readable
 	next    func() ([]byte, bool)
 	stop    func()
 	err     error // with which the stream has ended
@@ -173,7 +174,7 @@ func (s *Source) stream(produce func(write func([]byte) error) error) {
 }
 
 // send writes the batches or the files of a partition.
-func (s *Source) send(p *partition, c *log.Copy, kind byte, from int64, write func([]byte) error) (err error) {
+func (s *Source) send(p *partition, c loghost.Copy, kind byte, from int64, write func([]byte) error) (err error) {
 	sender := owner.Inside(p.log).Send(c)
 	if kind != askFiles {
 		err = sender.Batches(from, kind == askMissed, write)
@@ -219,8 +220,8 @@ func (s *Source) plan(ctx context.Context) (_ []byte, err error) {
 		return nil, err
 	}
 	s.list = c.all()
-	s.copies = make([]*log.Copy, len(s.list))
-	var begun []*log.Copy
+	s.copies = make([]loghost.Copy, len(s.list))
+	var begun []loghost.Copy
 	for i, part := range s.list {
 		damage := c.checkpoints.Damage(part.Partition)
 		if part.log == nil {
@@ -233,7 +234,7 @@ func (s *Source) plan(ctx context.Context) (_ []byte, err error) {
 		}
 	}
 	p.InTransit = m.Goal() > 0 // changeMu keeps a transit from beginning
-	log.CutCopies(begun)
+	anyLog.CutCopies(begun)
 	p.Last = m.Applied()
 	for i, copied := range s.copies {
 		if copied != nil {

@@ -11,10 +11,10 @@ import (
 	"syscall"
 
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log"
 )
 
 // transit keeps a member usable as the last survivor of its cluster while it takes partitions from another node.
@@ -34,8 +34,8 @@ type transit struct {
 	goal     atomic.Pointer[datadir.Goal]     // nil: the partitions are as of one instant
 	rollback atomic.Pointer[datadir.Manifest] // of the rollback point; nil: there is none
 
-	mu   sync.Mutex  // held while ReplacedDir or the fields change; only changeMu comes before it
-	pins []*log.Copy // keep the files of the logs
+	mu   sync.Mutex     // held while ReplacedDir or the fields change; only changeMu comes before it
+	pins []loghost.Copy // keep the files of the logs
 }
 
 // Goal returns the index of an entry that the member must reach before its partitions are as of one instant

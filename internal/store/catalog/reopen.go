@@ -34,7 +34,7 @@ func (c *Catalog) Reopen(ctx context.Context, tp topic.Partition) error {
 // does nothing while the disk is known to be full. A cluster node has no such partitions, because it opens its whole
 // store again.
 func (c *Catalog) ReopenStarved(reopen func(topic.Partition) error) {
-	if c.o.ReadOnly || c.member != nil || c.workers.Room().IsShort() {
+	if c.o.ReadOnly || c.member != nil || owner.Inside(c.workers).Room().IsShort() {
 		return
 	}
 	list := c.starved()

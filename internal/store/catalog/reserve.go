@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/layout"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -20,13 +21,13 @@ import (
 // reserve is the reserve file. When the device is full it is removed, so that there is space
 // for the manifest and the checkpoint files: they are needed to delete topics and records, and
 // to begin and end transactions. From then on data is refused, until there is space for the
-// file again. The logs write no derived files meanwhile, so that these cannot take the space. It implements log.Keeper.
+// file again. The logs write no derived files meanwhile, so that these cannot take the space. It implements loghost.Keeper.
 type reserve struct {
 	// Set by newReserve.
 	fs    vfs.FS
 	dir   string
 	usual int64 // the size, unless the files at the root need more
-	room  *log.Room
+	room  *loghost.Room
 	logs  *log.Workers // Their space in advance is given up before the reserve.
 
 	ofNode bool // The store is that of a cluster node.
@@ -71,7 +72,7 @@ func newReserve(o *Options, logs *log.Workers) *reserve {
 	size := min(max(o.JournalBytes/2, reserveBytesMin), reserveBytesMax)
 	file := vfs.Reserved{FS: o.Log.FS, Path: filepath.Join(o.Dir, parkedReserveFile)}
 	fsys := owner.Inside(logs).DeferFreeing(o.Log.FS) // It lies below withReserve, so that no step of freeing waits for space.
-	r := &reserve{fs: fsys, dir: o.Dir, file: file, usual: size, size: size, room: logs.Room(), logs: logs, isParked: true,
+	r := &reserve{fs: fsys, dir: o.Dir, file: file, usual: size, size: size, room: owner.Inside(logs).Room(), logs: logs, isParked: true,
 		ofNode: o.Node.Member}
 	r.setHeld(0)
 	return r
@@ -140,7 +141,7 @@ func (r *reserve) withoutReserve() vfs.FS {
 	return &vfs.Retry{FS: r.fs, Writes: true, Relieve: func(err error) bool { return vfs.IsFull(err) && relief() }}
 }
 
-// GiveUp implements log.Keeper. It gives up what the logs have allocated in advance, then half of the
+// GiveUp implements loghost.Keeper. It gives up what the logs have allocated in advance, then half of the
 // reserve, and then the rest.
 func (r *reserve) GiveUp() bool {
 	if owner.Inside(r.logs).GiveBack() {
@@ -203,7 +204,7 @@ func (r *reserve) forRecovery(n int64) {
 	}
 }
 
-// Regain implements log.Keeper. It reserves the space again, and ends the shortage if there is
+// Regain implements loghost.Keeper. It reserves the space again, and ends the shortage if there is
 // enough.
 func (r *reserve) Regain() {
 	r.mu.Lock()
@@ -419,7 +420,7 @@ func (c *Catalog) HoldsHalfOfReserve() bool {
 }
 
 // LacksSpace reports whether the store refuses data because its disk has run full.
-func (m *Member) LacksSpace() bool { return m.c.workers.Room().IsShort() }
+func (m *Member) LacksSpace() bool { return owner.Inside(m.c.workers).Room().IsShort() }
 
 // IsFull reports whether the disk still refuses what it has refused the store, whatever its free space is.
 func (m *Member) IsFull() bool { return m.LacksSpace() || m.c.neededBytes() > 0 }

@@ -150,9 +150,9 @@ func (s *startup) prepareWriting() (err error) {
 		owner.Inside(c.workers).Throttle(c.o.CheckpointBytes, backlogLimit())
 	}
 	owner.Inside(c.workers).OnRemoval(c.eraser.request)
-	c.deferred = &deferredSyncs{store: c, room: c.workers.Room(), background: c.background}
+	c.deferred = &deferredSyncs{store: c, room: owner.Inside(c.workers).Room(), background: c.background}
 	c.reserve = newReserve(&c.o, c.workers)
-	c.workers.Room().Keep(c.reserve)
+	owner.Inside(c.workers).Room().Keep(c.reserve)
 	c.fs = c.reserve.withReserve()
 	return nil
 }

@@ -47,7 +47,7 @@ func (s *singleLog) open() {
 	} else {
 		s.options.Workers = log.NewWorkers(1)
 	}
-	s.options.Workers.Room().Keep(noReserve{})
+	owner.Inside(s.options.Workers).Room().Keep(noReserve{})
 	if !owner.Inside(&s.options).Host().Clean {
 		s.partition.forgetUnacknowledged()
 	}
@@ -70,7 +70,7 @@ func (s *singleLog) close(ctx context.Context) error {
 }
 
 func (s *singleLog) repair() {
-	s.options.Workers.Room().End()
+	owner.Inside(s.options.Workers).Room().End()
 	if s.log.Failed() != nil {
 		s.h.do(context.Background(), call{name: "Close"}, s.close)
 		s.open()
@@ -122,7 +122,7 @@ func (s *singleLog) startContest() {
 	p.startTruncating(1)
 }
 
-// noReserve is a log.Keeper without reserved space.
+// noReserve is a loghost.Keeper without reserved space.
 type noReserve struct{}
 
 func (noReserve) GiveUp() bool { return false }
@@ -130,7 +130,7 @@ func (noReserve) Regain()      {}
 
 // flap begins and ends shortages of space in quick succession, as other logs do on a nearly full disk.
 func (s *singleLog) flap(*rand.Rand) {
-	room := s.options.Workers.Room()
+	room := owner.Inside(s.options.Workers).Room()
 	for range 5000 {
 		room.RunOut()
 		room.End()
