@@ -72,7 +72,7 @@ func (s *Store) Undecided(tp TopicPartition) (u Undecided, held bool, err error)
 	if err != nil {
 		return u, false, err
 	}
-	first, open := l.FirstOngoing()
+	first, open := owner.Inside(l).FirstOngoing()
 	if !open {
 		return u, false, nil
 	}
@@ -483,7 +483,7 @@ func (p *participants) SyncLogs(ctx context.Context, logs []*log.Log) error {
 
 // journaled reports whether everything published in a log is durable only in the order of the
 // commit journal.
-func journaled(l *log.Log) bool { return isFlushed(l) && l.Ordered() }
+func journaled(l *log.Log) bool { return isFlushed(l) && owner.Inside(l).Ordered() }
 
 // isFlushed reports whether a log is at DurabilityFsync. l may be nil.
 func isFlushed(l *log.Log) bool {

@@ -76,16 +76,16 @@ const (
 )
 
 // WaitsFor is what an operation waits for; see EventStalled.
-type WaitsFor = log.WaitsFor
+type WaitsFor = storage.WaitsFor
 
 // Reasons of a wait.
 const (
-	WaitsForFlush  = log.WaitsForFlush  // a flush that the disk has not finished
-	WaitsForRoom   = log.WaitsForRoom   // space in the commit journal
-	WaitsForMemory = log.WaitsForMemory // memory of the write buffer
-	WaitsForThaw   = log.WaitsForThaw   // a truncation, a change of level or an unbuffered append, which keep other appends out
-	WaitsForSeal   = log.WaitsForSeal   // segments that are not sealed yet
-	WaitsForMarker = log.WaitsForMarker // a partition that accepts no marker, so that a transaction cannot be completed
+	WaitsForFlush  = storage.WaitsForFlush  // a flush that the disk has not finished
+	WaitsForRoom   = storage.WaitsForRoom   // space in the commit journal
+	WaitsForMemory = storage.WaitsForMemory // memory of the write buffer
+	WaitsForThaw   = storage.WaitsForThaw   // a truncation, a change of level or an unbuffered append, which keep other appends out
+	WaitsForSeal   = storage.WaitsForSeal   // segments that are not sealed yet
+	WaitsForMarker = storage.WaitsForMarker // a partition that accepts no marker, so that a transaction cannot be completed
 )
 
 const (

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/clock"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/quorum"
 	"github.com/oncelog/oncelog/internal/store/catalog"
@@ -347,7 +348,7 @@ func (p *Partition) Tier() PartitionTier {
 		return PartitionTier{End: -1, Err: err}
 	}
 	s, end, err := p.store.tier.manager.Partition(l)
-	return PartitionTier{Segments: s.Segments, Bytes: s.Bytes, End: end, LocalStart: l.LocalStart(), BacklogBytes: s.BacklogBytes, Err: err}
+	return PartitionTier{Segments: s.Segments, Bytes: s.Bytes, End: end, LocalStart: owner.Inside(l).LocalStart(), BacklogBytes: s.BacklogBytes, Err: err}
 }
 
 // Errors of Restore and RestorePoints.

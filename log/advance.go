@@ -128,7 +128,7 @@ func (a *advance) expected() int64 {
 	now := a.now()
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return min(2*a.traffic.recent(now, a.log.AppendedBytes()), stepMax)
+	return min(2*a.traffic.recent(now, a.log.appendedBytes()), stepMax)
 }
 
 // wanted returns how many bytes the traffic justifies for a segment. The log's segments have shown how large they
@@ -355,7 +355,7 @@ func (a *advance) giveBack() (freed bool) {
 	defer a.fileMu.Unlock()
 	now := a.now()
 	a.mu.Lock()
-	a.traffic.restart(now, a.log.AppendedBytes()) // The steps begin small again.
+	a.traffic.restart(now, a.log.appendedBytes()) // The steps begin small again.
 	hadNext, ended := a.next.bytes > 0 && !a.next.isTaken, a.ended
 	a.mu.Unlock()
 	if ended {

@@ -7,6 +7,7 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/log/internal/frontier"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Wait waits until the frontier f has reached offset. To wait for the record at offset n, wait for
@@ -129,7 +130,7 @@ func (l *Log) waitDurable(ctx context.Context, t frontier.Target) (err error) {
 func (l *Log) waitJournal(ctx context.Context, j *wal.Journal, t frontier.Target) error {
 	j.Waiting(1)
 	defer j.Waiting(-1)
-	durable := condition{waitsFor: WaitsForFlush, frontier: FrontierDurable, offset: t.Offset, noSpace: errNotJournaled}
+	durable := condition{waitsFor: storage.WaitsForFlush, frontier: FrontierDurable, offset: t.Offset, noSpace: errNotJournaled}
 	return l.until(ctx, &durable, func() error {
 		for {
 			switch err := l.checkReached(FrontierDurable, t); {
@@ -147,7 +148,7 @@ func (l *Log) waitJournal(ctx context.Context, j *wal.Journal, t frontier.Target
 
 // waitFlush is waitDurable for a log that flushes its own files.
 func (l *Log) waitFlush(ctx context.Context, t frontier.Target) error {
-	durable := condition{waitsFor: WaitsForFlush, frontier: FrontierDurable, offset: t.Offset, signals: signals{&l.flushMu.released}}
+	durable := condition{waitsFor: storage.WaitsForFlush, frontier: FrontierDurable, offset: t.Offset, signals: signals{&l.flushMu.released}}
 	detached := false
 	err := l.until(ctx, &durable, func() error {
 		for {

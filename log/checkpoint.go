@@ -26,18 +26,16 @@ func (l *Log) Checkpoint(ctx context.Context) (p Points, err error) {
 // logs. It calls enter with the points while nothing else can change them. If the caller
 // recorded them later, it could undo a log start or a truncation that was recorded
 // meanwhile. enter must not call methods of the log.
-//
-// Deprecated: only a store needs this.
-func (l *Log) CheckpointTo(ctx context.Context, enter func(Points)) error {
-	return l.finish(ctx, func() error { return l.checkpointTo(ctx, enter) })
+func (in inside) CheckpointTo(ctx context.Context, enter func(Points)) error {
+	return in.Of.finish(ctx, func() error { return in.Of.checkpointTo(ctx, enter) })
 }
 
-// Points returns the points that a program must record if it keeps them itself. Before Recover, the recovery
+// Points returns the points that a host must record. Before Recover, the recovery
 // point is the one with which the log was loaded.
-func (l *Log) Points() Points {
-	l.maintainMu.Lock()
-	defer l.maintainMu.Unlock()
-	return l.points()
+func (in inside) Points() Points {
+	in.Of.maintainMu.Lock()
+	defer in.Of.maintainMu.Unlock()
+	return in.Of.points()
 }
 
 // Recorded is called when the points of a checkpoint are durable.
@@ -88,7 +86,7 @@ func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 		l.lag.since.Store(l.coarse())
 	}
 	l.takeSnapshotIfDue(isOld)
-	appended := l.AppendedBytes()
+	appended := l.appendedBytes()
 	// The recovery point must not lie above a segment that was rolled but not sealed,
 	// because recovery would trust its files. So the point lies in the first such segment,
 	// or at its end. It must not be lower either: the journal is freed on the condition
@@ -246,7 +244,7 @@ func (l *Log) record(ctx context.Context, p Points) error {
 // wait for the disk anyway, and a member of a cluster makes its own checkpoints.
 func (l *Log) isBacklogFull() bool {
 	most := l.o.BacklogBytesMax
-	return most > 0 && l.o.role == nil && l.level() == DurabilityOS && l.AppendedBytes()-l.metrics.checkpointedBytes.Load() >= most
+	return most > 0 && l.o.role == nil && l.level() == DurabilityOS && l.appendedBytes()-l.metrics.checkpointedBytes.Load() >= most
 }
 
 // shortenBacklog makes a checkpoint and records it, unless one that was under way is enough. That
@@ -328,7 +326,7 @@ func (l *Log) takeSnapshotIfDue(isOld bool) {
 		return
 	}
 	l.heldSnapshot.offset = l.front.LogEnd()
-	l.heldSnapshot.appended = l.AppendedBytes()
+	l.heldSnapshot.appended = l.appendedBytes()
 	l.forgotten = 0
 	begun := l.table.BeginSnapshot()
 	l.snapshotting = true // a roll meanwhile begins no snapshot

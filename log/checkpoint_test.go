@@ -5,6 +5,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 )
 
@@ -38,7 +39,7 @@ func TestPoints_BeforeRecovery(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if p := l.Points(); p.RecoveryPoint != c.want {
+		if p := owner.Inside(l).Points(); p.RecoveryPoint != c.want {
 			t.Errorf("%s: loaded: %+v, want %d", c.name, p, c.want)
 		}
 		if p, err := l.Close(t.Context()); err != nil || p.RecoveryPoint != c.want {
@@ -93,7 +94,7 @@ func TestCheckpointTo_EntersPointsUnderLock(t *testing.T) {
 	b := newBed(t, Config{Durability: DurabilityOS, Delete: true})
 	b.append(plain(3, "x"))
 	entered := Points{}
-	err := b.l.CheckpointTo(t.Context(), func(p Points) {
+	err := owner.Inside(b.l).CheckpointTo(t.Context(), func(p Points) {
 		entered = p
 		if b.l.maintainMu.TryLock() {
 			t.Error("something else may move the points meanwhile")

@@ -13,6 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/segment"
@@ -72,7 +73,7 @@ func (c *logCopy) Write(ctx context.Context, to loghost.CopyOptions) (loghost.Co
 		err = c.segments(ctx)
 	}
 	if err == nil {
-		err = vfs.WriteTemp(to.FS, filepath.Join(to.Dir, EpochsName), checkpoint.AppendEpochs(nil, c.epochs))
+		err = vfs.WriteTemp(to.FS, filepath.Join(to.Dir, layout.LeaderEpochs), checkpoint.AppendEpochs(nil, c.epochs))
 	}
 	if rewritten := min(c.log.swaps.rewritten.Load(), c.at.HighWatermark); err == nil && rewritten > 0 {
 		err = logscan.WriteRewritten(to.FS, to.Dir, rewritten)

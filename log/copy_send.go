@@ -9,6 +9,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/cleaner"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/logscan/repair"
@@ -108,7 +109,7 @@ func (s sender) Files(emit func(name string, piece []byte) error) error {
 			return err
 		}
 	}
-	return emit(EpochsName, checkpoint.AppendEpochs(nil, c.epochs))
+	return emit(layout.LeaderEpochs, checkpoint.AppendEpochs(nil, c.epochs))
 }
 
 // AllowRemoval lets the log remove segments during the copy, which must read them through Acquire or Write.

@@ -7,14 +7,8 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/log/internal/epochs"
 	"github.com/oncelog/oncelog/log/storage"
 )
-
-// EpochsName is the name of Kafka's file of leader epochs.
-//
-// Deprecated: only a store needs this.
-const EpochsName = epochs.FileName
 
 // EpochEnd is the result of Log.EpochEnd. Epoch is the greatest known leader epoch that is not above the
 // requested one, and EndOffset is the offset at which the next epoch begins, or the log end. If the requested

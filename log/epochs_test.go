@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
@@ -97,9 +98,9 @@ func TestLoad_EpochsFromBatches(t *testing.T) {
 			}
 			m.kill()
 			if content == nil {
-				m.remove(EpochsName)
+				m.remove(layout.LeaderEpochs)
 			} else {
-				m.write(EpochsName, content)
+				m.write(layout.LeaderEpochs, content)
 			}
 			m.ok(m.open())
 			if got := m.l.Epochs(); !slices.Equal(got, want) {
@@ -119,12 +120,12 @@ func TestLoad_EpochsSavedByEditor(t *testing.T) {
 	m.ok(m.beginEpoch(6))
 	m.ok(m.appendMany(9))
 	m.ok(m.close())
-	want := string(m.read(EpochsName))
-	m.write(EpochsName, []byte("\ufeff"+strings.ReplaceAll(want, "\n", "\r\n")+"\r\n"))
+	want := string(m.read(layout.LeaderEpochs))
+	m.write(layout.LeaderEpochs, []byte("\ufeff"+strings.ReplaceAll(want, "\n", "\r\n")+"\r\n"))
 	m.ok(m.open())
 	m.compare()
 	m.ok(m.close())
-	if got := string(m.read(EpochsName)); got != want {
+	if got := string(m.read(layout.LeaderEpochs)); got != want {
 		t.Errorf("the file has %q, want %q", got, want)
 	}
 }
@@ -141,7 +142,7 @@ func TestLoad_EpochsAfterLogEnd(t *testing.T) {
 			m.ok(m.mem.Remove("/clean"))
 		}
 		m.kill()
-		m.write(EpochsName, checkpoint.AppendEpochs(nil, []checkpoint.EpochEntry{{Epoch: 0, Start: 0}, {Epoch: 8, Start: end + 3}}))
+		m.write(layout.LeaderEpochs, checkpoint.AppendEpochs(nil, []checkpoint.EpochEntry{{Epoch: 0, Start: 0}, {Epoch: 8, Start: end + 3}}))
 		m.ok(m.open())
 		m.ok(m.appendMany(20))
 		m.kill()

@@ -32,7 +32,7 @@ func TestEvents_NoLockHeld(t *testing.T) {
 			return
 		}
 		asked[e.Kind] = true
-		l.Points()
+		owner.Inside(l).Points()
 		l.Producers()
 		l.Frontiers()
 		if err := l.Sync(m.t.Context()); err == nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/log/internal/frontier"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // These types have the operations that only this module may call. owner.Inside returns them.
@@ -92,7 +93,7 @@ func (in inside) ReportIDs(used *producerstate.UsedIDs) {
 
 // Stalled returns what the longest waiting operation waits for, and since when. now is the
 // time since a fixed moment, and above 0. A wait counts from the first call that saw it.
-func (in inside) Stalled(now time.Duration) (on WaitsFor, since time.Duration) {
+func (in inside) Stalled(now time.Duration) (on storage.WaitsFor, since time.Duration) {
 	return in.Of.stalledOn(now)
 }
 
@@ -185,3 +186,15 @@ func (in inside) IsOngoingFrom(p batch.Producer, offset int64) bool {
 
 // Generation returns the time since the last truncation, which knows what later truncations have removed.
 func (in inside) Generation() loghost.Generation { return in.Of.front.Generation() }
+
+// AppendedBytes returns the number of bytes appended since the log was opened. It takes no lock.
+func (in inside) AppendedBytes() int64 { return in.Of.appendedBytes() }
+
+// LocalStart returns the first offset that is on this disk.
+func (in inside) LocalStart() int64 { return in.Of.localStart() }
+
+// Lease returns the value for CloseLease.
+func (in fetchedInside) Lease() uint64 { return in.Of.currentLease() }
+
+// CloseLease closes the result, unless that with this lease was closed before.
+func (in fetchedInside) CloseLease(lease uint64) { in.Of.closeLease(lease) }

@@ -50,7 +50,7 @@ func (g *lag) begin(replayed, now int64) {
 }
 
 // lagBytes returns the size of the lag.
-func (l *Log) lagBytes() int64 { return l.AppendedBytes() - l.lag.from.Load() }
+func (l *Log) lagBytes() int64 { return l.appendedBytes() - l.lag.from.Load() }
 
 // noteSnapshot records that a snapshot is stored, which was begun after so many appended bytes. The caller must hold
 // maintainMu.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 )
 
@@ -85,9 +86,9 @@ func TestLoad_EvidenceOfLostEnd(t *testing.T) {
 	origin.ok(origin.append())
 	origin.ok(origin.close())
 	origin.ok(origin.mem.Remove("/clean"))
-	epochs := origin.read(EpochsName)
+	epochs := origin.read(layout.LeaderEpochs)
 	index := strings.TrimSuffix(logFile, ".log")
-	for _, witness := range []string{"", "high watermark", EpochsName, index + ".index", index + ".timeindex", index + ".txnindex", origin.names(".snapshot")[0]} {
+	for _, witness := range []string{"", "high watermark", layout.LeaderEpochs, index + ".index", index + ".timeindex", index + ".txnindex", origin.names(".snapshot")[0]} {
 		for _, own := range []bool{true, false} {
 			m := origin.on(origin.mem.KillClone())
 			m.o.host.OwnOnly = own
@@ -95,13 +96,13 @@ func TestLoad_EvidenceOfLostEnd(t *testing.T) {
 			m.write(logFile, m.read(logFile)[:kept])
 			for name := range m.files() {
 				switch {
-				case name == EpochsName && witness != name:
+				case name == layout.LeaderEpochs && witness != name:
 					m.write(name, []byte("0\n2\n0 0\n1 "+fmt.Sprint(m.end())+"\n"))
-				case name != logFile && name != witness && name != EpochsName:
+				case name != logFile && name != witness && name != layout.LeaderEpochs:
 					m.remove(name)
 				}
 			}
-			if witness == EpochsName {
+			if witness == layout.LeaderEpochs {
 				m.write(witness, epochs)
 			}
 			if witness != "high watermark" {

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/partition/segment"
@@ -43,7 +44,7 @@ func TestLoad_DerivedFiles(t *testing.T) {
 		}
 		origin.kill()
 		n := 0
-		for _, name := range slices.Concat(origin.names("index"), origin.names(".snapshot"), []string{EpochsName}) {
+		for _, name := range slices.Concat(origin.names("index"), origin.names(".snapshot"), []string{layout.LeaderEpochs}) {
 			whole := origin.read(name)
 			contents := map[string][]byte{
 				"empty": {}, "zeros": make([]byte, max(len(whole), 100)), "random": random, "cut": whole[:max(len(whole)-5, 0)], "directory": nil,
@@ -64,7 +65,7 @@ func TestLoad_DerivedFiles(t *testing.T) {
 				}
 				n++
 				m.readOnly()
-				if err := m.open(); name == EpochsName && how == "directory" {
+				if err := m.open(); name == layout.LeaderEpochs && how == "directory" {
 					if link := (*os.LinkError)(nil); !errors.As(err, &link) {
 						t.Errorf("the epochs are a directory: %v", err)
 					}

@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -109,7 +110,7 @@ func TestLoad_LostEpochs(t *testing.T) {
 		} else {
 			b.crash(b.checkpoint())
 		}
-		b.remove(EpochsName)
+		b.remove(layout.LeaderEpochs)
 		b.open()
 		if got := b.l.Epochs(); !slices.Equal(got, want) {
 			t.Errorf("clean %v: epochs %v, want %v", clean, got, want)
@@ -244,7 +245,7 @@ func TestLoad_EpochsCutBeforeLogStart(t *testing.T) {
 	}
 	b.o.host.Clean, b.o.host.Points = true, Points{RecoveryPoint: 18}
 	cut := checkpoint.AppendEpochs(nil, []checkpoint.EpochEntry{{Epoch: 1, Start: 15}})
-	if err := vfs.Replace(b.fs, filepath.Join("d", EpochsName), cut); err != nil {
+	if err := vfs.Replace(b.fs, filepath.Join("d", layout.LeaderEpochs), cut); err != nil {
 		t.Fatal(err)
 	}
 	b.open()

@@ -125,7 +125,7 @@ func (m *machine) openOnce() (err error) {
 		return errors.Join(err, l.Abandon())
 	}
 	if _, err = owner.Inside(l).Recover(m.t.Context()); err == nil {
-		err = m.Record(m.t.Context(), m.o.Partition, l.Points())
+		err = m.Record(m.t.Context(), m.o.Partition, owner.Inside(l).Points())
 	}
 	if err != nil {
 		return errors.Join(err, l.Abandon())

@@ -59,9 +59,9 @@ type counters struct {
 	damage foundDamage
 }
 
-// AppendedBytes returns the number of bytes appended since the log was opened. It takes
+// appendedBytes returns the number of bytes appended since the log was opened. It takes
 // no lock.
-func (l *Log) AppendedBytes() int64 { return l.metrics.appendedBytes.Load() }
+func (l *Log) appendedBytes() int64 { return l.metrics.appendedBytes.Load() }
 
 // HasNewRecords reports whether anything but markers was appended since the log was opened. It takes no lock.
 func (in inside) HasNewRecords() bool { return in.Of.metrics.hasNewRecords.Load() }

@@ -39,7 +39,7 @@ func TestFetched_SecondCloseLeavesLaterReads(t *testing.T) {
 	}
 	for name, firstClose := range map[string]func(*Fetched){
 		"Close":      (*Fetched).Close,
-		"CloseLease": func(f *Fetched) { f.CloseLease(f.Lease()) },
+		"CloseLease": func(f *Fetched) { f.closeLease(f.currentLease()) },
 	} {
 		closedTwice.Store(false)
 		old := read(0)

@@ -126,7 +126,7 @@ func TestLoad_BatchOfAnotherProgram(t *testing.T) {
 			o.host.Pieces = []wal.Piece{pieceOf(size, 3, stamped(second, 3))}
 			o.host.Journaled, o.host.JournalEnd = true, 5
 			l, err := loadLog(o)
-			e, foreign := errors.AsType[*ForeignWriterError](err)
+			e, foreign := errors.AsType[*storage.ForeignWriterError](err)
 			if foreign != c.foreign || foreign && (e.Offset != 3 || e.Pos != size) || !foreign && err != nil {
 				t.Fatalf("got %v", err)
 			}
@@ -161,7 +161,7 @@ func TestLoad_EmptySegmentWrittenByAnotherProgram(t *testing.T) {
 			t.Fatal(err)
 		}
 		l, err := loadLog(o)
-		if e, foreign := errors.AsType[*ForeignWriterError](err); foreign != bytes.Equal(there, other) || foreign && (e.Offset != 3 || e.Pos != 0) || !foreign && err != nil {
+		if e, foreign := errors.AsType[*storage.ForeignWriterError](err); foreign != bytes.Equal(there, other) || foreign && (e.Offset != 3 || e.Pos != 0) || !foreign && err != nil {
 			t.Fatalf("with %d bytes there: %v", len(there), err)
 		}
 		if err != nil {
@@ -196,7 +196,7 @@ func TestLoad_ReferenceToLargeBatch(t *testing.T) {
 			o.host.Journaled, o.host.JournalEnd = true, 3
 			o.host.References = []storage.Reference{{CRC: large.CRC()}}
 			l, err := loadLog(o)
-			_, foreign := errors.AsType[*ForeignWriterError](err)
+			_, foreign := errors.AsType[*storage.ForeignWriterError](err)
 			if foreign != c.foreign || errors.Is(err, ErrCorrupt) != c.corrupt || (err == nil) != (!c.foreign && !c.corrupt) {
 				t.Errorf("loads with %v", err)
 			}

@@ -37,10 +37,10 @@ func (l *Log) Ongoing() []storage.OngoingTxn {
 // FirstOngoing returns the ongoing transaction with the lowest first offset, which limits the
 // last stable offset, or false if there is none. Its cost does not depend on the number of
 // transactions.
-func (l *Log) FirstOngoing() (first storage.OngoingTxn, open bool) {
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
-	for t := range l.table.Ongoing() {
+func (in inside) FirstOngoing() (first storage.OngoingTxn, open bool) {
+	in.Of.appendMu.Lock()
+	defer in.Of.appendMu.Unlock()
+	for t := range in.Of.table.Ongoing() {
 		return t, true
 	}
 	return first, false

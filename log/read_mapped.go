@@ -76,11 +76,11 @@ func (f *Fetched) View(use func() error) error {
 	if !f.isOpen() || f.window == nil {
 		return use()
 	}
-	was, lease, from := f.inPlace, f.Lease(), f.from
+	was, lease, from := f.inPlace, f.currentLease(), f.from
 	was.window.Keep() // use may close f
 	f.viewing = true
 	defer func() {
-		if f.Lease() == lease {
+		if f.currentLease() == lease {
 			f.viewing = was.viewing
 		}
 		was.window.Release()

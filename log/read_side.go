@@ -73,9 +73,7 @@ type SegmentInfo struct {
 }
 
 // Postponed reports whether the next checkpoint has to rewrite something that recovery left.
-//
-// Deprecated: only a store needs this.
-func (l *readSide) Postponed() bool { return l.owesRewrite.Load() }
+func (in inside) Postponed() bool { return in.Of.owesRewrite.Load() }
 
 // awaitReset blocks while Reset is between removing the old segments and creating the new one.
 func (l *readSide) awaitReset() {

@@ -12,7 +12,7 @@ func (in inside) VerifyBatches(ctx context.Context, from int64, pause func(bytes
 	l := in.Of
 	for offset, end := from, l.front.HighWatermark(); ; {
 		if l.isTiered.Load() {
-			offset = max(offset, l.LocalStart())
+			offset = max(offset, l.localStart())
 		}
 		if offset = max(offset, l.front.LogStart()); offset >= end {
 			return nil

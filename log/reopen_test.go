@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
@@ -46,7 +47,7 @@ func TestLoad_EpochsFileUnreadable(t *testing.T) {
 	inner := b.fs
 	b.o.host.Points, b.o.host.Clean = points, false
 	b.o.FS = faultfs.New(inner, faultfs.Plan{Hook: func(op faultfs.Op) error {
-		if op.Kind == faultfs.Read && op.Name == "d/"+EpochsName {
+		if op.Kind == faultfs.Read && op.Name == "d/"+layout.LeaderEpochs {
 			return syscall.EIO
 		}
 		return nil

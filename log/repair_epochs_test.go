@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 )
 
 // withEpochs returns a log without a file of leader epochs, whose batches have these epochs,
@@ -18,7 +19,7 @@ func withEpochs(t *testing.T, epochs []int32) *damagedLog {
 			b.append(idempotent(batch.Producer{}, int32(2*i), 2))
 		}
 	})
-	d.remove(filepath.Join(d.o.Dir, EpochsName))
+	d.remove(filepath.Join(d.o.Dir, layout.LeaderEpochs))
 	n := 0
 	for _, path := range d.logs {
 		b := d.read(path)
@@ -104,12 +105,12 @@ func TestRepair_EpochsFromWrongBatch(t *testing.T) {
 		if _, err := loadLog(d.o); !errors.Is(err, ErrStaleLeaderEpoch) {
 			t.Errorf("an opening that makes the file anew: %v", err)
 		}
-		d.write(filepath.Join(d.o.Dir, EpochsName), []byte("0\n2\n0 0\n4 18\n"))
+		d.write(filepath.Join(d.o.Dir, layout.LeaderEpochs), []byte("0\n2\n0 0\n4 18\n"))
 		d.repair()
 		if got := d.epochs(); !slices.Equal(got, make([]int32, 10+after)) {
 			t.Errorf("epochs %v", got)
 		}
-		if got := string(d.read(filepath.Join(d.o.Dir, EpochsName))); got != "0\n1\n0 0\n" {
+		if got := string(d.read(filepath.Join(d.o.Dir, layout.LeaderEpochs))); got != "0\n1\n0 0\n" {
 			t.Errorf("file %q", got)
 		}
 	}

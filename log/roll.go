@@ -87,7 +87,7 @@ func (l *Log) rollLocked(base, now, room int64) error {
 	if err != nil {
 		return l.fail("roll", err)
 	}
-	old := sealing{segment: last, end: base, appended: l.AppendedBytes()}
+	old := sealing{segment: last, end: base, appended: l.appendedBytes()}
 	if !l.snapshotting && !slices.ContainsFunc(l.sealing, func(s sealing) bool { return s.snapshot != nil }) {
 		old.snapshot = l.table.BeginSnapshot()
 	}
@@ -295,7 +295,7 @@ func (l *Log) snapshotNow() error {
 		return l.snapshotAt(limit.Next)
 	}
 	s := l.table.BeginSnapshot()
-	appended := l.AppendedBytes()
+	appended := l.appendedBytes()
 	l.snapshotting = true // a roll meanwhile begins no snapshot
 	l.appendMu.Unlock()
 	err := l.flush()

@@ -7,16 +7,17 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // TestStalled checks the reason and start that are reported for each kind of wait.
 func TestStalled(t *testing.T) {
-	for on, keep := range map[WaitsFor]func(l *Log) (release func()){
-		WaitsForFlush: func(l *Log) func() {
+	for on, keep := range map[storage.WaitsFor]func(l *Log) (release func()){
+		storage.WaitsForFlush: func(l *Log) func() {
 			l.flushMu.Lock() // a flush that the device does not finish
 			return l.flushMu.Unlock
 		},
-		WaitsForThaw: func(l *Log) func() {
+		storage.WaitsForThaw: func(l *Log) func() {
 			owner.Inside(l).Freeze(context.Background())
 			return owner.Inside(l).Thaw
 		},
@@ -40,7 +41,7 @@ func TestStalled(t *testing.T) {
 				if err := result(); err != nil {
 					t.Fatal(err)
 				}
-				if got, _ := b.l.stalledOn(8 * time.Second); got != WaitsForNothing {
+				if got, _ := b.l.stalledOn(8 * time.Second); got != storage.WaitsForNothing {
 					t.Errorf("after the end it waits for %v", got)
 				}
 			})

@@ -5,6 +5,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/log/internal/appendlock"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // This file connects a log to its append lock. Package appendlock has the rules of who waits, who overtakes and who
@@ -14,7 +15,7 @@ import (
 var (
 	lackThaw = &lack{
 		what:     "its turn, because another goroutine keeps appends out",
-		waitsFor: WaitsForThaw,
+		waitsFor: storage.WaitsForThaw,
 		signals:  func(_ *Log, d demand) signals { return signals{d.ticket.Signal()} },
 		request: func(_ context.Context, l *Log, _ demand) error {
 			if l.isJournalOutOfSpace() { // That goroutine may be waiting for the journal.
@@ -26,7 +27,7 @@ var (
 	lackTurn = &lack{
 		what:     "its turn, because another goroutine is creating a segment or writing to it",
 		isBrief:  true,
-		waitsFor: WaitsForThaw,
+		waitsFor: storage.WaitsForThaw,
 		signals:  lackThaw.signals,
 		request:  func(context.Context, *Log, demand) error { return wait.ErrBlocked },
 	}

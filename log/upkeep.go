@@ -50,7 +50,7 @@ func (u *upkeep) run(ctx context.Context) {
 			return
 		}
 		l.o.host.Clock.Look()
-		appended := l.AppendedBytes()
+		appended := l.appendedBytes()
 		if appended-u.lastBytes >= upkeepBytes || time.Since(u.lastRound) >= upkeepInterval {
 			u.lastRound = time.Now()
 			u.lastBytes = appended

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -145,17 +146,17 @@ func TestVerify_Findings(t *testing.T) {
 			s.put("00000000000000000068.snapshot", s.content("00000000000000000035.snapshot"))
 		}, severity: SeverityDamage, kind: FindingSnapshot, text: "the snapshot says epoch"},
 		{name: "epochs lost", do: func(t *testing.T, s *still, _ *Options) {
-			s.remove(EpochsName)
+			s.remove(layout.LeaderEpochs)
 		}, severity: SeverityNote, kind: FindingEpochs, text: "there is no file of leader epochs"},
 		{name: "epochs not readable", do: func(t *testing.T, s *still, _ *Options) {
-			s.put(EpochsName, []byte("0\n2\n0 0\n"))
+			s.put(layout.LeaderEpochs, []byte("0\n2\n0 0\n"))
 		}, severity: SeverityDamage, kind: FindingEpochs, text: "line 4"},
 		{name: "epochs out of order", do: func(t *testing.T, s *still, _ *Options) {
-			s.put(EpochsName, []byte("0\n2\n4 0\n3 20\n"))
+			s.put(layout.LeaderEpochs, []byte("0\n2\n4 0\n3 20\n"))
 		}, severity: SeverityDamage, kind: FindingEpochs, text: "out of order"},
 		{name: "epochs of another log", do: func(t *testing.T, s *still, _ *Options) {
-			s.put(EpochsName, []byte("0\n1\n7 0\n"))
-		}, severity: SeverityDamage, kind: FindingEpochs, text: EpochsName + " says 7"},
+			s.put(layout.LeaderEpochs, []byte("0\n1\n7 0\n"))
+		}, severity: SeverityDamage, kind: FindingEpochs, text: layout.LeaderEpochs + " says 7"},
 		{name: "no topic id", do: func(t *testing.T, s *still, _ *Options) {
 			s.put("partition.metadata", []byte("version: 0\ntopic_id: x"))
 		}, severity: SeverityDamage, kind: FindingFile, text: "topic id"},
@@ -293,7 +294,7 @@ func TestVerify_Report(t *testing.T) {
 	if err != nil || r.Segments != 3 || r.Bytes != size || progress != size || r.LogEnd != 87 || r.Records == 0 || r.Records >= 87 || r.Aborted != 3 || r.Compacted {
 		t.Errorf("%+v, %v; want 3 segments of %d bytes, progress of %d", r, err, size, progress)
 	}
-	s.put(EpochsName, []byte("0\n3\n7 0\n8 35\n9 68\n"))
+	s.put(layout.LeaderEpochs, []byte("0\n3\n7 0\n8 35\n9 68\n"))
 	s.remove("00000000000000000035.txnindex")
 	vo.FindingsMax = 1
 	if r, err = Verify(t.Context(), o, vo); err != nil || len(r.Findings) != 1 || r.Damage < 3 {

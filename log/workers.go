@@ -104,11 +104,9 @@ func (w *Workers) Run() {
 
 // Tick sets the coarse time for the logs. Call it about once per second. Without it, logs
 // read their own clock.
-//
-// Deprecated: only a store needs this.
-func (w *Workers) Tick(now time.Time) {
-	w.clock.Store(now.UnixMilli())
-	w.ticked.Store(new(clock.InstantOf(time.Now())))
+func (in workersInside) Tick(now time.Time) {
+	in.Of.clock.Store(now.UnixMilli())
+	in.Of.ticked.Store(new(clock.InstantOf(time.Now())))
 }
 
 // Close stops the goroutines and waits for them. Close the logs afterwards: their Close

@@ -161,7 +161,7 @@ func (h *handle) finish(ctx context.Context, at position, o EndOptions, rest *[]
 		return c.settled(ctx, id, o)
 	}
 	// Open can write the completion again, so that is not worth a flush of its own.
-	if last := len(k.ends) - 1; !slices.ContainsFunc(k.ends[:last], func(p position) bool { return p.log.Ordered() }) {
+	if last := len(k.ends) - 1; !slices.ContainsFunc(k.ends[:last], func(p position) bool { return owner.Inside(p.log).Ordered() }) {
 		k.ends[last] = at
 	}
 	isAhead := func(p position) bool { return !owner.Inside(p.log).Reached(p.end, o.Durability) }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -22,7 +23,7 @@ type extent struct {
 }
 
 func topicOf(l *log.Log) uint32 {
-	id := l.TopicID()
+	id := owner.Inside(l).TopicID()
 	return binary.BigEndian.Uint32(id[:])
 }
 

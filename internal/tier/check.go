@@ -20,7 +20,7 @@ var (
 // log has given them to other records, and ErrShortLog if its next append would. Both are also a log.ErrCorrupt.
 // It makes no request.
 func (t *Table) Check(l *log.Log) error {
-	entries, err := t.Entries(KeyOf(l), l.LocalStart(), math.MaxInt)
+	entries, err := t.Entries(KeyOf(l), owner.Inside(l).LocalStart(), math.MaxInt)
 	if err != nil || len(entries) == 0 {
 		return err
 	}

@@ -19,7 +19,7 @@ type Hole struct {
 // batch, which makes the local copy of a segment smaller. With readAll, FirstHole also reads the segments that
 // have the right size, so that damage counts too. It makes no request.
 func (t *Table) FirstHole(ctx context.Context, l *log.Log, readAll bool) (*Hole, error) {
-	entries, err := t.Entries(KeyOf(l), l.LocalStart(), math.MaxInt)
+	entries, err := t.Entries(KeyOf(l), owner.Inside(l).LocalStart(), math.MaxInt)
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +45,7 @@ func (t *Table) FirstHole(ctx context.Context, l *log.Log, readAll bool) (*Hole,
 // Without one it returns at least the end of the segment.
 func firstLost(ctx context.Context, l *log.Log, e *Entry, countEmpty bool) (offset int64, err error) {
 	for offset = e.Base; ctx.Err() == nil; {
-		offset = max(offset, l.LocalStart(), l.Frontiers().LogStart)
+		offset = max(offset, owner.Inside(l).LocalStart(), l.Frontiers().LogStart)
 		if offset >= e.Next {
 			return offset, nil
 		}

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
@@ -87,7 +88,7 @@ type Key struct {
 }
 
 // KeyOf returns the key of a log of a store.
-func KeyOf(l *log.Log) Key { return Key{l.TopicID(), l.Partition().Index} }
+func KeyOf(l *log.Log) Key { return Key{owner.Inside(l).TopicID(), l.Partition().Index} }
 
 // String returns the key as it is in the names of objects.
 func (k Key) String() string { return k.Topic.String() + "/" + strconv.Itoa(int(k.Partition)) }

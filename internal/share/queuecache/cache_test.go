@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/share"
 	"github.com/oncelog/oncelog/internal/share/queuecache"
 	"github.com/oncelog/oncelog/log"
@@ -21,7 +22,7 @@ type source struct {
 
 func (s *source) Read(offset int64, o log.ReadOptions) (*log.Fetched, share.Download, error) {
 	f, err := s.partition.Read(offset, o)
-	s.last, s.lease = f, f.Lease()
+	s.last, s.lease = f, owner.Inside(f).Lease()
 	return f, s.download, err
 }
 
@@ -44,7 +45,7 @@ func TestFill_ClosesItsRead(t *testing.T) {
 		if again, pending, err := c.Fill(s, 0, log.ReadUncommitted); again || pending != download || err != nil {
 			t.Errorf("%s: Fill returned %v, %v, %v", name, again, pending, err)
 		}
-		if s.last.Lease() == s.lease {
+		if owner.Inside(s.last).Lease() == s.lease {
 			t.Errorf("%s: the read is still open", name)
 		}
 	}

@@ -48,7 +48,9 @@ func (d *deferredSyncs) work() {
 // update records whether any log has something left.
 func (d *deferredSyncs) update() { d.pending.Store(slices.ContainsFunc(d.store.serving(), isBehind)) }
 
-func isBehind(p *partition) bool { return p.log.Postponed() || owner.Inside(p.log).Unsettled() }
+func isBehind(p *partition) bool {
+	return owner.Inside(p.log).Postponed() || owner.Inside(p.log).Unsettled()
+}
 
 // catchUp checkpoints the chosen logs if their recovery postponed that. It does so only once the
 // reserve is allocated, because a checkpoint may need all other space.
@@ -56,7 +58,7 @@ func (d *deferredSyncs) catchUp(chosen func(*log.Log) bool) {
 	if d.room.IsShort() {
 		return
 	}
-	due := slices.DeleteFunc(d.store.serving(), func(p *partition) bool { return !p.log.Postponed() || !chosen(p.log) })
+	due := slices.DeleteFunc(d.store.serving(), func(p *partition) bool { return !owner.Inside(p.log).Postponed() || !chosen(p.log) })
 	if len(due) == 0 {
 		return
 	}

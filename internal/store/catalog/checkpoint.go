@@ -39,7 +39,7 @@ func (c *Catalog) checkpointNow(ctx context.Context, list []*partition) map[topi
 func (c *Catalog) checkpointSome(ctx context.Context, list []*partition) map[topic.Partition]error {
 	errs := make([]error, len(list))
 	_ = c.checkpointEach(ctx, len(list), func(i int) error {
-		errs[i] = list[i].log.CheckpointTo(ctx, func(points log.Points) { c.enter(list[i], points) })
+		errs[i] = owner.Inside(list[i].log).CheckpointTo(ctx, func(points log.Points) { c.enter(list[i], points) })
 		return nil
 	})
 	err := c.recordPoints(ctx, list, true)

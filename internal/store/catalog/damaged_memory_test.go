@@ -85,7 +85,7 @@ func (b crashedStore) judge(t *testing.T, mem *vfs.Mem, what string) (outcome st
 		}
 		_, slot := errors.AsType[*wal.SlotError](err)
 		_, format := errors.AsType[*wal.FormatError](err)
-		_, other := errors.AsType[*log.ForeignWriterError](err)
+		_, other := errors.AsType[*storage.ForeignWriterError](err)
 		if outcome == "" && !slot && !format && !other {
 			t.Errorf("%s: refused with %v, which is of no kind", what, err)
 		}

@@ -105,7 +105,7 @@ func (c *Catalog) abandonLeaving() {
 	for _, p := range c.leaving {
 		// The files are removed next: an error of closing them loses nothing.
 		_ = p.log.Abandon()
-		c.backing.release(wal.Key{Topic: p.log.TopicID(), Partition: p.Index})
+		c.backing.release(wal.Key{Topic: owner.Inside(p.log).TopicID(), Partition: p.Index})
 		addCounters(&final, p.log.Metrics())
 	}
 	c.mu.Lock()

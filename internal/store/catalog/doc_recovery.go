@@ -27,7 +27,7 @@ package catalog
 //	                                   contradict their checksum, and cannot be corrected.
 //	ErrManifest                        The manifest is damaged, or is an old copy with other cleanup policies.
 //	ErrNewerFormat                     A file has a newer format.
-//	*log.ForeignWriterError            Another program wrote a different batch where a piece belongs.
+//	*storage.ForeignWriterError            Another program wrote a different batch where a piece belongs.
 //
 // The last error occurs if Kafka ran on the directory after oncelog crashed. Options.AcceptForeign keeps the other
 // program's batches. Pieces of oncelog.tail from before a reboot give way automatically, because they may be older than

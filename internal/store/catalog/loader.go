@@ -143,7 +143,7 @@ func (ld loader) reload(ctx context.Context, m datadir.StoredPartition, visible 
 		if _, err := owner.Inside(l).Recover(ctx); err != nil {
 			return err
 		}
-		points = l.Points()
+		points = owner.Inside(l).Points()
 		return c.checkpoints.Record(ctx, m.Partition, points)
 	})
 	if err != nil {

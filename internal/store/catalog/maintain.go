@@ -110,7 +110,7 @@ func (c *Catalog) endShortages() {
 func (c *Catalog) tick(now time.Time) {
 	c.clock.saveAfterGap()
 	if c.o.machineClock {
-		c.workers.Tick(time.UnixMilli(c.o.Clock.Correct(now.UnixMilli())))
+		owner.Inside(c.workers).Tick(time.UnixMilli(c.o.Clock.Correct(now.UnixMilli())))
 	}
 	if files := c.o.Files; files != nil {
 		files.SyncAndClose(nil)
@@ -135,7 +135,7 @@ func (m *maintenance) checkpointDue(now time.Time) (busy bool) {
 			continue
 		}
 		s := &p.seen
-		appended := p.log.AppendedBytes()
+		appended := owner.Inside(p.log).AppendedBytes()
 		pending := appended - s.bytes
 		isWritten := pending > 0 || s.early
 		busy = busy || isWritten
@@ -190,7 +190,7 @@ func (s *seen) noteCheckpoint(appended int64, isLarge, isPartial bool) {
 // awaitsJournal reports whether a log has records that its journal lacks.
 func awaitsJournal(l *log.Log) bool {
 	f := l.Frontiers()
-	return l.Ordered() && f.Durable < f.LogEnd
+	return owner.Inside(l).Ordered() && f.Durable < f.LogEnd
 }
 
 // sortPartitions puts partitions in a fixed order, so that simulations are reproducible.

@@ -191,7 +191,7 @@ func (a *applier) checkpoint(ctx context.Context, copied bool) (index uint64, er
 		if p.log == nil {
 			return nil
 		}
-		err := p.log.CheckpointTo(ctx, func(points log.Points) { c.enter(p, points) })
+		err := owner.Inside(p.log).CheckpointTo(ctx, func(points log.Points) { c.enter(p, points) })
 		if errors.Is(err, log.ErrClosed) && !c.current(p) { // it was deleted, or is recorded as behind
 			return nil
 		}

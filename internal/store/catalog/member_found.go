@@ -78,7 +78,7 @@ func (c *Catalog) CheckCopy(ctx context.Context, progress func(read, total int64
 	var errs errorList
 	for _, p := range list {
 		end := read + segmentBytes(p)
-		err := owner.Inside(p.log).VerifyBatches(ctx, p.log.LocalStart(), func(bytes int, _ int64) {
+		err := owner.Inside(p.log).VerifyBatches(ctx, owner.Inside(p.log).LocalStart(), func(bytes int, _ int64) {
 			read = min(read+int64(bytes), end)
 			progress(read, total)
 		})
@@ -142,7 +142,7 @@ func refuseDamage(p *partition, cause error) error {
 
 // checkSegmentEnds returns an error if a segment is missing or cut short. It reads only the batch before each segment.
 func checkSegmentEnds(p *partition) error {
-	first := max(p.log.Frontiers().LogStart, p.log.LocalStart())
+	first := max(p.log.Frontiers().LogStart, owner.Inside(p.log).LocalStart())
 	for s := range p.log.Segments() {
 		if s.Base <= first {
 			continue
@@ -161,7 +161,7 @@ func checkSegmentEnds(p *partition) error {
 
 // checkLocalStart returns an error if a node could not read the offsets before the first segment of a partition.
 func (c *Catalog) checkLocalStart(table *tier.Table, p *partition) error {
-	start, local := p.log.Frontiers().LogStart, p.log.LocalStart()
+	start, local := p.log.Frontiers().LogStart, owner.Inside(p.log).LocalStart()
 	if local <= start {
 		return nil
 	}

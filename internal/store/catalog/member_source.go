@@ -188,7 +188,7 @@ func (s *Source) send(p *partition, c loghost.Copy, kind byte, from int64, write
 			return write(piece)
 		})
 	}
-	if err != nil && s.m.c.byKey(wal.Key{Topic: p.log.TopicID(), Partition: p.Index}) == nil {
+	if err != nil && s.m.c.byKey(wal.Key{Topic: owner.Inside(p.log).TopicID(), Partition: p.Index}) == nil {
 		return errSourceDeleted
 	}
 	if isDamage(err) && s.m.c.current(p) {

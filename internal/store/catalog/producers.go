@@ -56,7 +56,7 @@ func (m *maintenance) forget() {
 // noteRemovedProducers makes a checkpoint due. Otherwise a crash would bring back the producers of a partition that
 // has had no append since. Only maintenance calls it.
 func (p *partition) noteRemovedProducers() {
-	if p.seen.bytes == p.log.AppendedBytes() {
+	if p.seen.bytes == owner.Inside(p.log).AppendedBytes() {
 		p.seen.bytes--
 	}
 }

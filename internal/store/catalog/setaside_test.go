@@ -64,7 +64,7 @@ func TestAcceptForeign(t *testing.T) {
 	mem := writtenOver(t)
 	before := tree(t, mem, dataDir)
 	_, err := Open(on(mem))
-	if e, ok := errors.AsType[*log.ForeignWriterError](err); !ok || e.Offset != 0 {
+	if e, ok := errors.AsType[*storage.ForeignWriterError](err); !ok || e.Offset != 0 {
 		t.Fatalf("opens: %v, want a foreign writer at offset 0", err)
 	}
 	sameTree(t, tree(t, mem, dataDir), before)

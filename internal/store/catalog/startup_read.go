@@ -264,7 +264,7 @@ func (s *startup) load(m datadir.StoredPartition) (*partition, error) {
 	for try := 1; ; try++ {
 		p.log, p.err = ld.load(m, c.checkpoints.Get(m.Partition))
 		switch {
-		case p.err == nil && c.o.ReadOnly && try < datadir.LiveTries && p.log.LocalStart() > p.log.Frontiers().LogStart &&
+		case p.err == nil && c.o.ReadOnly && try < datadir.LiveTries && owner.Inside(p.log).LocalStart() > p.log.Frontiers().LogStart &&
 			s.changedMeanwhile(m.Partition, log.ErrCorrupt):
 			if p.err = p.log.Abandon(); p.err != nil { // retention moved the log start during the load
 				return nil, p.err
@@ -328,7 +328,7 @@ func (s *startup) readConfirmed() error {
 // mayBeRunning reports whether an error of a read-only startup may be caused by another
 // process that writes: journal, mapped file and segments were read one after the other.
 func mayBeRunning(err error) bool {
-	_, foreign := errors.AsType[*log.ForeignWriterError](err)
+	_, foreign := errors.AsType[*storage.ForeignWriterError](err)
 	damaged, _ := errors.AsType[*wal.SlotError](err)
 	return foreign || damaged != nil || errors.Is(err, wal.ErrBusy) || errors.Is(err, ErrJournalMissing) || errors.Is(err, ErrTailMissing)
 }
@@ -400,7 +400,7 @@ func (s *startup) acceptsForeign(err error) bool {
 	if !c.o.AcceptForeign || c.o.ReadOnly {
 		return false
 	}
-	_, foreign := errors.AsType[*log.ForeignWriterError](err)
+	_, foreign := errors.AsType[*storage.ForeignWriterError](err)
 	gone := errors.Is(err, ErrJournalMissing) || errors.Is(err, ErrTailMissing)
 	return foreign || gone && keptBefore(c.fs, c.dir)
 }

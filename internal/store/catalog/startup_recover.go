@@ -195,7 +195,7 @@ func (s *startup) recoverAll() error {
 			c.place(&partition{Partition: p.Partition, err: err})
 			return nil
 		}
-		c.checkpoints.Set(p.Partition, p.log.Points())
+		c.checkpoints.Set(p.Partition, owner.Inside(p.log).Points())
 		if bar.due() && !c.found.NoPoints { // the logs that are not recovered yet would get a recovery point of 0
 			return c.checkpoints.Write(c.background, false)
 		}

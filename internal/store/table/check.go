@@ -83,7 +83,7 @@ func (w *Work) conclude(ctx context.Context, by Attempt, at stage) error {
 	isOrdered := at == afterAppend && slices.ContainsFunc(w.views, func(v *View) bool { return v.isOrdered })
 	for _, v := range w.views {
 		for _, end := range v.flushes {
-			if isOrdered && end.Log.Ordered() {
+			if isOrdered && owner.Inside(end.Log).Ordered() {
 				continue
 			}
 			if err := v.table.awaitFlush(ctx, end); err != nil {
@@ -189,7 +189,7 @@ func (v *View) check(by Attempt, at stage) (lost *row, blocker *writer, err erro
 	for i := range t.partitions {
 		if own := t.partitions[i].ongoing[by.Producer]; own != nil {
 			changes -= own.batches
-			v.isOrdered = v.isOrdered || t.partitions[i].log().Ordered()
+			v.isOrdered = v.isOrdered || owner.Inside(t.partitions[i].log()).Ordered()
 		}
 	}
 	isUnchanged := at == afterAppend && v.checkedAt == changes

@@ -110,7 +110,7 @@ func (s *store) check() {
 		s.h.must("SyncTier", s.store.SyncTier(context.Background()))
 		l, err := owner.Inside(s.store).Log(dataPartition(0))
 		s.h.must("Partition", err)
-		s.h.reached.countIf(l.LocalStart() > l.Frontiers().LogStart, "remote records")
+		s.h.reached.countIf(owner.Inside(l).LocalStart() > l.Frontiers().LogStart, "remote records")
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 // isBehind reports whether a log has records that an opening has left to sync.
 func (h *history) isBehind(p *partition) bool {
 	l, err := h.sys.partition(p.tp)
-	return err == nil && l.Failed() == nil && l.Postponed()
+	return err == nil && l.Failed() == nil && owner.Inside(l).Postponed()
 }
 
 // syncsBehind reports whether the interrupted sync is one of a segment that startup has left. An append
@@ -24,7 +24,7 @@ func (h *history) isBehind(p *partition) bool {
 func (h *history) syncsBehind() bool {
 	return path.Ext(h.disk.syncing) == ".log" && slices.ContainsFunc(h.partitions(), func(p *partition) bool {
 		l, err := h.sys.partition(p.tp)
-		return err == nil && (l.Postponed() || owner.Inside(l).Unsettled())
+		return err == nil && (owner.Inside(l).Postponed() || owner.Inside(l).Unsettled())
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/log"
 )
@@ -138,7 +139,7 @@ func (h *history) reconcile(p *partition, l *log.Log, lost loss) {
 		h.fail("%s starts at %d, it was set to %d (or %d)", p.tp, f.LogStart, p.start, p.startMax)
 	}
 	p.start, p.startMax = f.LogStart, 0
-	if f.Durable != f.LogEnd && !l.Postponed() || !p.replicated && f.HighWatermark != f.LogEnd {
+	if f.Durable != f.LogEnd && !owner.Inside(l).Postponed() || !p.replicated && f.HighWatermark != f.LogEnd {
 		h.fail("%s was opened with %+v", p.tp, f)
 	}
 	// What was on the device before the opening still is, also while the log does not know it.

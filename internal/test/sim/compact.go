@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/cleaner"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/test/cleanmodel"
@@ -127,7 +128,7 @@ func (h *history) runCleaner(p *partition, l *log.Log, r cleaner.Request) int64 
 	past := h.past(p, l)
 	past.Passes = slices.Clone(past.Passes)
 	last := &past.Passes[len(past.Passes)-1]
-	if result.Rounds > 0 && result.To > max(min(last.Below, l.Points().RecoveryPoint), past.Start) {
+	if result.Rounds > 0 && result.To > max(min(last.Below, owner.Inside(l).Points().RecoveryPoint), past.Start) {
 		h.fail("%s is compacted up to %d, and only what is below %d is sealed, stable and checkpointed", p.tp, result.To, last.Below)
 	}
 	last.Below = min(last.Below, result.To)

@@ -11,7 +11,7 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // foreignWriter is another program that worked in the directory after a crash, as Kafka does.
@@ -135,7 +135,7 @@ func dropIndexes(mem *vfs.Mem, path string) error {
 // as an operator would.
 func (h *history) detectedForeign(err error, found *vfs.Mem) bool {
 	f := h.foreign
-	_, other := errors.AsType[*log.ForeignWriterError](err)
+	_, other := errors.AsType[*storage.ForeignWriterError](err)
 	if f == nil || !f.wrote || !other {
 		return false
 	}

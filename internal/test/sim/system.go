@@ -157,7 +157,7 @@ func (b *bare) open() error {
 		if _, err := owner.Inside(b.logs[tp]).Recover(context.Background()); err != nil {
 			return err
 		}
-		b.points[tp] = b.logs[tp].Points()
+		b.points[tp] = owner.Inside(b.logs[tp]).Points()
 	}
 	return b.writePoints()
 }
@@ -233,7 +233,7 @@ func (b *bare) reopen(tp topic.Partition) error {
 		return err
 	}
 	if _, err = owner.Inside(l).Recover(context.Background()); err == nil {
-		err = b.Record(context.Background(), tp, l.Points())
+		err = b.Record(context.Background(), tp, owner.Inside(l).Points())
 	}
 	if err != nil {
 		return errors.Join(err, l.Abandon())

@@ -191,7 +191,7 @@ func TestStore_ManualFreesWithoutLock(t *testing.T) {
 	closed := 0
 	w.onClose = func() {
 		closed++
-		l.Points() // It takes the lock that the journal's checkpoint needs.
+		owner.Inside(l).Points() // It takes the lock that the journal's checkpoint needs.
 	}
 	must(t, deleteSegment(s))
 	if closed != 1 || w.byRemove > 0 {

@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
@@ -370,7 +371,7 @@ func TestTieredStorage(t *testing.T) {
 	for _, name := range files {
 		err = errors.Join(err, os.Remove(name))
 	}
-	start, epochs := filepath.Join(dir, "log-start-offset-checkpoint"), filepath.Join(dir, "idem-0", log.EpochsName)
+	start, epochs := filepath.Join(dir, "log-start-offset-checkpoint"), filepath.Join(dir, "idem-0", layout.LeaderEpochs)
 	err = errors.Join(err, os.WriteFile(start, []byte("0\n1\nidem 0 0\n"), 0o644))
 	if err != nil {
 		t.Fatal(err)
@@ -385,7 +386,7 @@ func TestTieredStorage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	local := l.LocalStart()
+	local := owner.Inside(l).LocalStart()
 	if f := l.Frontiers(); f.LogStart != 0 || local != 80 {
 		t.Errorf("%+v, local start %d", f, local)
 	}

@@ -412,7 +412,7 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 	},
 	"Log.Check":            func(ctx context.Context, b *hungBed) { _ = b.log.Check(ctx) },
 	"Log.Checkpoint":       func(ctx context.Context, b *hungBed) { _, _ = b.log.Checkpoint(ctx) },
-	"Log.CheckpointTo":     func(ctx context.Context, b *hungBed) { _ = b.log.CheckpointTo(ctx, func(log.Points) {}) },
+	"Log.CheckpointTo":     func(ctx context.Context, b *hungBed) { _ = owner.Inside(b.log).CheckpointTo(ctx, func(log.Points) {}) },
 	"Log.Close":            func(ctx context.Context, b *hungBed) { _, _ = b.log.Close(ctx) },
 	"Log.DeleteRecords":    func(ctx context.Context, b *hungBed) { _, _ = b.log.DeleteRecords(ctx, 1) },
 	"Log.DeleteSuperseded": func(ctx context.Context, b *hungBed) { _, _ = owner.Inside(b.log).DeleteSuperseded(ctx, 1) },

@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/leaderepoch"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -177,7 +178,7 @@ func TestLeaderEpoch_RestoredTopicOfKafkaRisesByOne(t *testing.T) {
 	m.must(m.Close(t.Context()))
 	m.open(m.mem, "backup")
 	m.want(0, 0, 0, 1, 1)
-	if b, err := vfs.ReadFile(m.mem, "backup/t-0/"+log.EpochsName, 100); string(b) != "0\n1\n0 0\n" {
+	if b, err := vfs.ReadFile(m.mem, "backup/t-0/"+layout.LeaderEpochs, 100); string(b) != "0\n1\n0 0\n" {
 		t.Errorf("Kafka would find %q, %v", b, err)
 	}
 }

@@ -128,7 +128,7 @@ func (d *directory) recover() (r recovery) {
 	d.ok(err)
 	l, err := owner.Inside(s).Log(d.tp)
 	if r.refused = err; err == nil {
-		r.start, r.end = l.LocalStart(), l.Frontiers().LogEnd
+		r.start, r.end = owner.Inside(l).LocalStart(), l.Frontiers().LogEnd
 	}
 	d.ok(s.Close(d.Context()))
 	for len(events) > 0 {

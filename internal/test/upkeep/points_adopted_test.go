@@ -29,8 +29,8 @@ func local(t *testing.T, s *oncelog.Store) (lines []string) {
 			if err == nil {
 				first.Close()
 			}
-			lines = append(lines, fmt.Sprintf("%s starts at %d, and on the disk at %d; reading: %v", l.Partition(), at.LogStart, l.LocalStart(), err))
-			for offset := l.LocalStart(); offset < at.LastStable; {
+			lines = append(lines, fmt.Sprintf("%s starts at %d, and on the disk at %d; reading: %v", l.Partition(), at.LogStart, owner.Inside(l).LocalStart(), err))
+			for offset := owner.Inside(l).LocalStart(); offset < at.LastStable; {
 				f, err := l.Read(offset, log.ReadOptions{Isolation: log.ReadCommitted})
 				must(t, err)
 				for b := range f.Batches() {

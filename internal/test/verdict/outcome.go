@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -42,7 +43,7 @@ func observe(s Store, tp topic.Partition) (o outcome) {
 		if damage, ok := errors.AsType[*log.CorruptionError](err); ok {
 			next = damage.ReadableFrom
 		} else if err != nil { // for example, the offset is in a bucket
-			next = l.LocalStart()
+			next = owner.Inside(l).LocalStart()
 		}
 		if err != nil {
 			o.errors = append(o.errors, at)

@@ -89,7 +89,7 @@ func (r *Reader) readDamaged(l *log.Log, offset int64, o log.ReadOptions, hold *
 	if offset >= consumerview.End(at, o.Isolation) {
 		return nil, nil, damage
 	}
-	f, pending, err := r.readRemote(l, &log.RemoteError{Requested: offset, LogStart: at.LogStart, LocalStart: l.LocalStart()}, o, hold)
+	f, pending, err := r.readRemote(l, &log.RemoteError{Requested: offset, LogStart: at.LogStart, LocalStart: owner.Inside(l).LocalStart()}, o, hold)
 	if errors.Is(err, log.ErrRemote) || errors.Is(err, storage.ErrStateUnavailable) {
 		err = damage
 	}

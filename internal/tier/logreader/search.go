@@ -30,14 +30,14 @@ func (r *Reader) TrySearch(l *log.Log, q Query) (log.TimeOffset, Download, error
 		return noRecord, nil, err
 	}
 	for {
-		local, at := l.LocalStart(), l.Frontiers()
+		local, at := owner.Inside(l).LocalStart(), l.Frontiers()
 		g := fetcher.Range{Segments: r.segmentsOf(l), From: at.LogStart, To: local, DecompressedMax: q.DecompressedMax}
 		bound := consumerview.End(at, q.Isolation)
 		found, err := r.searchRange(l, g, q, bound)
 		if err == nil {
 			found, err = r.searchFilled(l, g, q, found, bound)
 		}
-		if now := l.LocalStart(); now != local && now > l.Frontiers().LogStart {
+		if now := owner.Inside(l).LocalStart(); now != local && now > l.Frontiers().LogStart {
 			continue // a segment was moved to the bucket, and neither part of the search may have covered it
 		}
 		if found.Offset >= bound {

@@ -26,6 +26,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/clock"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/work"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/tier"
@@ -168,10 +169,10 @@ func (m *Manager) partitions() (list []partition) {
 		}
 		for _, index := range t.Partitions {
 			l, err := c.Partition(storage.TopicPartition{Topic: t.Name, Index: index})
-			if err != nil || l.Failed() != nil || l.TopicID() != t.MemoryID() {
+			if err != nil || l.Failed() != nil || owner.Inside(l).TopicID() != t.MemoryID() {
 				continue
 			}
-			if t.Tiered || l.LocalStart() > l.Frontiers().LogStart {
+			if t.Tiered || owner.Inside(l).LocalStart() > l.Frontiers().LogStart {
 				list = append(list, partition{l, tier.KeyOf(l), &t.Config, t.Tiered})
 			}
 		}

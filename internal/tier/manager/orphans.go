@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/object"
 	"github.com/oncelog/oncelog/log/storage"
@@ -137,7 +138,7 @@ func (j *judge) fate(ctx context.Context, n tier.Name) (fate, error) {
 			return fateUnused, err
 		case found && e.Base <= next && j.listed.of(e.Name) == sizesOf(&e):
 			copies = append(copies, e.Segment().Info)
-		case next >= l.LocalStart() && n.Next <= f.LogEnd:
+		case next >= owner.Inside(l).LocalStart() && n.Next <= f.LogEnd:
 			return fateWaits, nil
 		default:
 			return fateUnused, nil

@@ -121,7 +121,7 @@ const releaseCount = 16
 // whether there may be more. The upload may have been long ago, so the leader checks the objects again too.
 func (r *releaser) releaseSome(ctx context.Context, session func() (tier.Session, error), p partition, until int64) (more bool, err error) {
 	m := r.m
-	from := max(p.log.LocalStart(), m.verifiedTo(p.key))
+	from := max(owner.Inside(p.log).LocalStart(), m.verifiedTo(p.key))
 	if from >= until {
 		return false, nil
 	}
@@ -240,7 +240,7 @@ func (m *Manager) remove(ctx context.Context, _ bool) error {
 
 func (m *Manager) removeFrom(ctx context.Context, p partition) error {
 	x, err := m.o.Table.Extent(p.key)
-	local, verified := p.log.LocalStart(), m.verifiedTo(p.key)
+	local, verified := owner.Inside(p.log).LocalStart(), m.verifiedTo(p.key)
 	if verified <= local {
 		m.verified.CompareAndDelete(p.key, verified)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/oncelog/oncelog/internal/basics/clock"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/tier"
@@ -85,7 +86,7 @@ func (r *retainer) retire(ctx context.Context, p partition) error {
 
 // retained returns where retention moves a log start, by the rules of Log.Retain.
 func (m *Manager) retained(p partition, start int64) (_ int64, err error) {
-	c, local := p.config, p.log.LocalStart()
+	c, local := p.config, owner.Inside(p.log).LocalStart()
 	if local <= start || c.Cleanup&catalog.CleanupDelete == 0 {
 		return start, nil
 	}
@@ -139,7 +140,7 @@ func (m *Manager) isOlder(e tier.Entry, cutoff clock.Cutoff) (bool, error) {
 
 // findGap returns an error if records of a partition are neither on the disk nor in the table.
 func (r *retainer) findGap(p partition, whole map[tier.Key]int64) error {
-	local := p.log.LocalStart()
+	local := owner.Inside(p.log).LocalStart()
 	from := max(p.log.Frontiers().LogStart, whole[p.key])
 	covers, err := r.m.o.Table.Covers(p.key, from, local)
 	if covers {
@@ -156,7 +157,7 @@ func (r *retainer) findGap(p partition, whole map[tier.Key]int64) error {
 
 // localFrom returns the offset from which every node has the records of a log on its disk.
 func localFrom(l *log.Log, x tier.Extent) int64 {
-	return min(max(x.Released, l.LocalStart()), l.Frontiers().HighWatermark)
+	return min(max(x.Released, owner.Inside(l).LocalStart()), l.Frontiers().HighWatermark)
 }
 
 // disable deletes the records before the first local segment, after tiered storage was turned off for a topic.

@@ -12,7 +12,7 @@ import (
 // reupload uploads offsets again whose object or record is wrong, and sets j.recorded if it has. The new segment
 // replaces only the wrong one, whose objects are orphans afterwards.
 func (m *Manager) reupload(ctx context.Context, s tier.Session, j *job, cause error) error {
-	j.from, j.again = max(j.from, j.replaces.Base, j.log.LocalStart()), true
+	j.from, j.again = max(j.from, j.replaces.Base, owner.Inside(j.log).LocalStart()), true
 	err := m.runJob(ctx, s, j)
 	if j.recorded {
 		m.o.Store.Report(storage.Event{Kind: storage.EventTierDropped, Partition: j.log.Partition(), From: j.from, To: j.next, Err: cause})
@@ -35,7 +35,7 @@ func gapJob(l *log.Log, from, next int64) *job {
 // put empty batches in their place, which are smaller.
 func hasRecords(l *log.Log, e *tier.Entry) bool {
 	if start := l.Frontiers().LogStart; e.Base < start {
-		return l.LocalStart() == start && start < e.Next && !hasFiller(l, start, e.Next)
+		return owner.Inside(l).LocalStart() == start && start < e.Next && !hasFiller(l, start, e.Next)
 	}
 	return localBytes(l, e) >= e.Size
 }
@@ -60,7 +60,7 @@ func hasFiller(l *log.Log, from, next int64) bool {
 
 // localBytes returns the size of the offsets of a segment in a log, or 0 if the log cannot read all of them.
 func localBytes(l *log.Log, e *tier.Entry) int64 {
-	if e.Base < l.LocalStart() || e.Next > l.Frontiers().LogEnd {
+	if e.Base < owner.Inside(l).LocalStart() || e.Next > l.Frontiers().LogEnd {
 		return 0
 	}
 	bytes, _ := owner.Inside(l).Tier().Bytes(e.Base, e.Next) // 0 after an error

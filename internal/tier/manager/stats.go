@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
@@ -68,7 +69,7 @@ func (m *Manager) Partition(l *log.Log) (s Sizes, end int64, err error) {
 	if c, _ := m.o.Store.TopicConfig(l.Partition().Topic); err != nil || !c.Tiered || c.TierPaused {
 		return s, x.End, err
 	}
-	uploaded, before := max(x.End, l.LocalStart()), int64(0)
+	uploaded, before := max(x.End, owner.Inside(l).LocalStart()), int64(0)
 	for segment := range l.Segments() {
 		if segment.Base > uploaded {
 			s.BacklogSegments, s.BacklogBytes = s.BacklogSegments+1, s.BacklogBytes+before

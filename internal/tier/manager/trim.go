@@ -65,7 +65,7 @@ func (m *Manager) RecordTurnOff(ctx context.Context, topics ...string) {
 			below := x.Released
 			tp := storage.TopicPartition{Topic: names[k.Topic], Index: k.Partition}
 			if l, err := m.o.Store.Partition(tp); err == nil { // Otherwise the released offset is all that is known.
-				below = max(below, l.LocalStart())
+				below = max(below, owner.Inside(l).LocalStart())
 			}
 			if x.Segments > 0 && below > x.Trimmed {
 				records = append(records, tier.Trimmed(k, below))

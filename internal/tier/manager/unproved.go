@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/tier"
 )
 
@@ -59,7 +60,7 @@ func (m *Manager) requireFollowed(ctx context.Context, now tier.ID) error {
 func (m *Manager) requireLastRemoved(ctx context.Context) error {
 	var last tier.Entry
 	for _, p := range m.partitions() {
-		local := p.log.LocalStart()
+		local := owner.Inside(p.log).LocalStart()
 		if local <= p.log.Frontiers().LogStart {
 			continue
 		}

@@ -95,7 +95,7 @@ func (m *Manager) plan(ctx context.Context, p partition) (jobs []*job, err error
 		return nil, err
 	}
 	// A new leader continues where the table ends, which may be inside one of its segments.
-	from, stable := max(x.End, p.log.LocalStart()), p.log.Frontiers().LastStable
+	from, stable := max(x.End, owner.Inside(p.log).LocalStart()), p.log.Frontiers().LastStable
 	var last *job
 	for s := range p.log.Segments() {
 		if s.Base > stable || len(jobs) == turnSegments {
@@ -250,5 +250,5 @@ func (m *Manager) fits(j *job, e *tier.Entry) (bool, error) {
 		return found && (there.Name == j.replaces || j.replaces == tier.Name{} && there.Base >= e.Next), err
 	}
 	x, err := m.o.Table.Extent(e.Key)
-	return e.Base >= x.End && e.Base <= max(x.End, j.log.LocalStart()), err
+	return e.Base >= x.End && e.Base <= max(x.End, owner.Inside(j.log).LocalStart()), err
 }

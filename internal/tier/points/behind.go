@@ -153,7 +153,7 @@ func (w *Writer) lacks(local *catalog.CutPartition, part *partition, isVouched b
 	if hasShorterSegment(local, part) && (local.Files.Gapless() || !isVouched && local.Epoch > part.Epoch) {
 		return true, nil
 	}
-	from, next := max(local.Start, part.Segments[0].Base), min(l.LocalStart(), part.End)
+	from, next := max(local.Start, part.Segments[0].Base), min(owner.Inside(l).LocalStart(), part.End)
 	uploaded, err := w.o.Table.Covers(key, from, next)
 	if uploaded || err != nil {
 		return false, err
@@ -171,7 +171,7 @@ func hasShorterSegment(local *catalog.CutPartition, part *partition) bool {
 		for _, r := range s.Runs {
 			size -= r.Size
 		}
-		return err == nil && size < 0 && s.Base >= max(local.Start, local.Log.LocalStart())
+		return err == nil && size < 0 && s.Base >= max(local.Start, owner.Inside(local.Log).LocalStart())
 	})
 }
 

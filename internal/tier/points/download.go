@@ -8,12 +8,12 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/object"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/bucket"
 )
 
@@ -102,7 +102,7 @@ func (d *download) plan(p *partition) error {
 	if p.Snapshot.Size > 0 {
 		d.add(path(p.SnapshotAt, segment.KindSnapshot), p.Snapshot)
 	}
-	d.add(filepath.Join(dir, log.EpochsName), p.Epochs)
+	d.add(filepath.Join(dir, layout.LeaderEpochs), p.Epochs)
 	if p.Rewritten > 0 {
 		return logscan.WriteRewritten(d.fs, dir, p.Rewritten)
 	}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/tier"
@@ -206,7 +207,7 @@ func (m *memory) published(n Name, p *point, partitions map[tier.Key]*saved) {
 func (m *memory) prune(sources []source) {
 	known, needed := map[*segment.Segment]knownSegment{}, map[string]bool{}
 	for _, src := range sources {
-		segments, _ := src.Files.Segments(src.Log.LocalStart()) // after an error its segments are compared again
+		segments, _ := src.Files.Segments(owner.Inside(src.Log).LocalStart()) // after an error its segments are compared again
 		for _, in := range segments {
 			if k, found := m.known[in]; found {
 				known[in] = k

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/scan"
 	"github.com/oncelog/oncelog/log"
@@ -105,7 +106,7 @@ func (c *consumer) find(ctx context.Context, p *partitionReader) (at int64, err 
 	case startEarliest:
 		return f.LogStart, nil
 	case startLocal:
-		return p.log.LocalStart(), nil
+		return owner.Inside(p.log).LocalStart(), nil
 	case startTime:
 		at, err := atTime(c.from.at)
 		if err != nil || at < end || end == f.HighWatermark {
@@ -123,7 +124,7 @@ func (c *consumer) find(ctx context.Context, p *partitionReader) (at int64, err 
 		}
 		return c.from.at, nil
 	case startLast:
-		found, err := records.Last(ctx, max(f.LogStart, p.log.LocalStart()), until, c.from.at, c.filter.matches)
+		found, err := records.Last(ctx, max(f.LogStart, owner.Inside(p.log).LocalStart()), until, c.from.at, c.filter.matches)
 		return found.Offset, p.place(p.explain(err))
 	}
 	return end, nil

@@ -10,6 +10,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/offline"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/source"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/offsets"
 	"github.com/oncelog/oncelog/log"
@@ -143,7 +144,7 @@ func (d directories) measure(c *offset, isolation log.Isolation) error {
 		return err
 	}
 	c.lag, c.lagKnown = max(m.Bound-c.Offset, 0), true
-	c.lagEstimated = m.Bytes > offline.CountBytesMax || c.Offset < l.LocalStart() // the records in a bucket cannot be counted here
+	c.lagEstimated = m.Bytes > offline.CountBytesMax || c.Offset < owner.Inside(l).LocalStart() // the records in a bucket cannot be counted here
 	if !c.lagEstimated {
 		c.lag, err = offline.CountRecords(l, c.Offset, isolation)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/catalog"
@@ -39,7 +40,7 @@ func withTiered(ctx context.Context, fsys vfs.FS, dir string, use func(*catalog.
 	}
 	c.Each(func(tp topic.Partition, l *log.Log, _ error) {
 		if l != nil && (manifest.StoredPartition(tp).Topic.Tiered || uploaded(l)) {
-			stored = append(stored, points.Stored{Partition: tp, Key: tier.KeyOf(l), Start: l.Frontiers().LogStart, LocalStart: l.LocalStart()})
+			stored = append(stored, points.Stored{Partition: tp, Key: tier.KeyOf(l), Start: l.Frontiers().LogStart, LocalStart: owner.Inside(l).LocalStart()})
 		}
 	})
 	if len(stored) > 0 {
