@@ -589,7 +589,7 @@ func (s shareStore) Writable() error {
 }
 
 func (s shareStore) CreateStateTopic(ctx context.Context, name string) error {
-	return s.store.CreateStateTopic(ctx, name)
+	return owner.Inside(s.store).CreateStateTopic(ctx, name)
 }
 
 func (s shareStore) Read(ctx context.Context, tp TopicPartition, offset int64, o log.ReadOptions) (*Fetched, error) {

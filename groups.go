@@ -25,6 +25,8 @@ import (
 // absent, as in one of several directories of a broker, every method for the group returns a
 // *StateError, which wraps ErrStateUnavailable.
 type Groups struct {
+	groupsAccess
+
 	store   *Store
 	offsets *offsets.Store
 	waiting waitingLines // of Ack.WaitHandled
@@ -343,7 +345,7 @@ func (g *Groups) DeleteOffsets(ctx context.Context, group string, partitions []T
 
 // MemoryBytes returns about how much memory the store takes for groups and their offsets. It counts
 // what was read so far, and takes no lock.
-func (g *Groups) MemoryBytes() int64 { return g.offsets.MemoryBytes() }
+func (in groupsInside) MemoryBytes() int64 { return in.Of.offsets.MemoryBytes() }
 
 // Expire removes offsets older than Options.OffsetsRetention, if that is set, of groups without members. It
 // keeps the offsets of pipelines. It keeps others while an ongoing transaction commits to the partition, or a Reader
@@ -390,7 +392,8 @@ type published = offsets.Published
 //
 // Publish is for brokers, so it also stores a negative offset or leader epoch, as Kafka does. Some clients
 // reset a group in this way. Fetch returns such an offset, and a Reader takes it for none.
-func (g *Groups) Publish(ctx context.Context, group string, offsets []OffsetCommit) (Position, []error) {
+func (in groupsInside) Publish(ctx context.Context, group string, offsets []OffsetCommit) (Position, []error) {
+	g := in.Of
 	return g.publish(offsets, func(offsets []OffsetCommit) (published, error) {
 		if err := g.prepare(ctx, group, offsets); err != nil {
 			return published{}, err
@@ -401,11 +404,11 @@ func (g *Groups) Publish(ctx context.Context, group string, offsets []OffsetComm
 
 // PublishTransactional is Publish for offsets in a transaction. The errors are those of
 // CommitTransactional; NoWait of c has no effect.
-func (g *Groups) PublishTransactional(ctx context.Context, c TransactionalCommit) (Position, []error) {
+func (in groupsInside) PublishTransactional(ctx context.Context, c TransactionalCommit) (Position, []error) {
 	c.NoWait = true
-	return g.publish(c.Offsets, func(offsets []OffsetCommit) (published, error) {
+	return in.Of.publish(c.Offsets, func(offsets []OffsetCommit) (published, error) {
 		c.Offsets = offsets
-		return g.commitTransactional(ctx, c, nil)
+		return in.Of.commitTransactional(ctx, c, nil)
 	})
 }
 
@@ -456,13 +459,6 @@ func (g *Groups) check(c *OffsetCommit) error {
 	return g.offsets.Check(c)
 }
 
-// GroupRecord is a record of a group or of one of its members, as Kafka's group coordinators
-// write them: everything in __consumer_offsets that is no offset. Its fields:
-//
-//	Key   []byte // the type of the record, the group, and mostly the member
-//	Value []byte // nil: the record is deleted
-type GroupRecord = storage.GroupRecord
-
 // PublishRecords stores records of a group and of its members together with its offsets, all or none.
 // It is for group coordinators. A record replaces an earlier one with the same key.
 //
@@ -470,11 +466,11 @@ type GroupRecord = storage.GroupRecord
 // PublishRecords returns.
 //
 // Errors: ErrInvalidGroup if a key is not one of the group; the others of Commit.
-func (g *Groups) PublishRecords(ctx context.Context, group string, records []GroupRecord) (Position, error) {
-	if err := g.prepare(ctx, group, nil); err != nil {
+func (in groupsInside) PublishRecords(ctx context.Context, group string, records []storage.GroupRecord) (Position, error) {
+	if err := in.Of.prepare(ctx, group, nil); err != nil {
 		return Position{}, err
 	}
-	done, err := g.offsets.PublishRecords(ctx, group, records)
+	done, err := in.Of.offsets.PublishRecords(ctx, group, records)
 	return Position{TopicPartition: done.Partition, End: max(done.End, 0)}, err
 }
 
@@ -483,11 +479,11 @@ func (g *Groups) PublishRecords(ctx context.Context, group string, records []Gro
 // waits until those that were published before are safe. The records are copies that belong to the caller.
 //
 // Errors: ErrOffsetsDamaged, that of ctx, ErrClosed.
-func (g *Groups) Records(ctx context.Context, group string) ([]GroupRecord, error) {
-	if err := g.closed(); err != nil {
+func (in groupsInside) Records(ctx context.Context, group string) ([]storage.GroupRecord, error) {
+	if err := in.Of.closed(); err != nil {
 		return nil, err
 	}
-	records, err := g.offsets.Records(ctx, group)
+	records, err := in.Of.offsets.Records(ctx, group)
 	for i := range records {
 		records[i].Value = bytes.Clone(records[i].Value)
 	}

@@ -50,8 +50,8 @@ func (in storeInside) CheckTopic(name string, config TopicConfig) error {
 	return cmp.Or(in.Of.checkSupported(name, &c), in.Of.catalog.CheckConfig(name, c))
 }
 
-// TopicDefaults returns the defaults without a copy, or nil until Configure. They must not be modified.
-func (in storeInside) TopicDefaults() *topicconfig.Defaults { return in.Of.defaults.Load() }
+// LiveDefaults returns the defaults without a copy, or nil until Configure. They must not be modified.
+func (in storeInside) LiveDefaults() *topicconfig.Defaults { return in.Of.defaults.Load() }
 
 // CountWait counts the wait of a caller of Store.Fetch that watches the logs itself.
 func (in storeInside) CountWait() { in.Of.waits.Add(1) }
@@ -80,6 +80,11 @@ func (in storeInside) RunJob(ctx context.Context, o PoolOptions, producer *Produ
 
 // anyLog has the operations of package log that concern no single log.
 var anyLog = owner.Inside((*log.Log)(nil))
+
+// groupsInside has the operations of Groups that only a broker calls.
+type groupsInside struct{ Of *Groups }
+
+type groupsAccess = owner.Access[groupsInside]
 
 // queueInside has the operations of a queue that only simulators call.
 type queueInside struct{ Of *Queue }

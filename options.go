@@ -80,7 +80,7 @@ type Options struct {
 	// find out whether a transactional id or a group that it lacks could exist in another directory.
 	MetadataDir string
 
-	// Kafka makes Open call Configure before it removes any record, so that the topics of a Kafka
+	// Kafka makes Open configure topics before it removes any record, so that the topics of a Kafka
 	// node get the configurations that they had in Kafka. If it is nil, these topics keep all
 	// records until you call AlterTopic.
 	Kafka *KafkaOptions

@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/clientlog"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/store/topicconfig"
 )
 
@@ -216,9 +217,9 @@ func (c *call) alterBroker(a *alteration, validateOnly bool) error {
 		return err
 	}
 	if validateOnly {
-		return change(new(c.store.TopicDefaults()))
+		return change(new(owner.Inside(c.store).TopicDefaults()))
 	}
-	return c.store.ChangeTopicDefaults(c.ctx, change)
+	return owner.Inside(c.store).ChangeTopicDefaults(c.ctx, change)
 }
 
 // apply returns what is set after the change, by the names of keys; the values are not checked yet.

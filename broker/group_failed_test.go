@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -41,7 +42,7 @@ func TestGroup_FailedDevice(t *testing.T) {
 				create(t, b, "orders", 4)
 				first := joinGroup(t, b, "billing", "orders", protocol...)
 				eventually(t, "the first member has all partitions", sharing(first))
-				at, errs := store.Groups().Publish(t.Context(), "billing", []oncelog.OffsetCommit{oncelog.OffsetOf(oncelog.TopicPartition{Topic: "orders"}, 0)})
+				at, errs := owner.Inside(store.Groups()).Publish(t.Context(), "billing", []oncelog.OffsetCommit{oncelog.OffsetOf(oncelog.TopicPartition{Topic: "orders"}, 0)})
 				if errs != nil {
 					t.Fatal(errs)
 				}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
@@ -230,7 +231,7 @@ func TestGroup_Expired(t *testing.T) {
 		}
 		return askCoordinator[*kmsg.DescribeGroupsResponse](w, &kmsg.DescribeGroupsRequest{Groups: []string{"g"}}).Groups[0].State == "Dead"
 	})
-	if n := b.Store().Groups().MemoryBytes(); n != 0 {
+	if n := owner.Inside(b.Store().Groups()).MemoryBytes(); n != 0 {
 		t.Errorf("the store has %d bytes of groups", n)
 	}
 }

@@ -43,7 +43,7 @@ func offsetCommit(c *call, req *kmsg.OffsetCommitRequest) reply {
 		Offsets: offsets, Errs: c.access.authorizeCommit(nil, req.Group, offsets, byID),
 	}
 	c.groups.Publish(c.ctx, by, func(some []oncelog.OffsetCommit) (oncelog.Position, []error) {
-		return c.store.Groups().Publish(c.ctx, req.Group, some)
+		return owner.Inside(c.store.Groups()).Publish(c.ctx, req.Group, some)
 	})
 	c.reportDeletedIDs(by)
 	return later(func(ctx context.Context) kmsg.Response {
@@ -120,7 +120,7 @@ func txnOffsetCommit(c *call, req *kmsg.TxnOffsetCommitRequest) reply {
 	}
 	c.groups.Publish(c.ctx, by, func(some []oncelog.OffsetCommit) (oncelog.Position, []error) {
 		commit.Offsets = some
-		return c.store.Groups().PublishTransactional(c.ctx, commit)
+		return owner.Inside(c.store.Groups()).PublishTransactional(c.ctx, commit)
 	})
 	c.reportDeletedIDs(by)
 	return later(func(ctx context.Context) kmsg.Response {

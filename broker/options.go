@@ -81,7 +81,7 @@ type Options struct {
 	// or else 1.
 	NodeID *int
 	// TakeOver selects when the broker imports that Kafka node's configurations, ACLs, users and
-	// quotas; see oncelog.Store.Configure. Kafka's default retention removes records from the node's
+	// quotas; see oncelog.KafkaOptions. Kafka's default retention removes records from the node's
 	// topics only if NodeID is the node's id, or if Topics sets cleanup.policy or retention.ms. These
 	// three fields replace Store.Kafka. In a cluster, only Topics enables the default retention, and
 	// TakeOver and Store.MetadataDir must not be set.

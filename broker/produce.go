@@ -378,7 +378,7 @@ func (m *compressions) changes(s *oncelog.Submission) bool {
 		m.topic, m.Compression = s.Partition.Topic, topicconfig.Compression{}
 		if config, found := m.store.TopicConfig(m.topic); found && !s.Partition.Internal() {
 			var d topicconfig.Defaults
-			if live := owner.Inside(m.store).TopicDefaults(); live != nil {
+			if live := owner.Inside(m.store).LiveDefaults(); live != nil {
 				d = *live
 			}
 			m.Compression = topicconfig.CompressionOf((*topicconfig.Config)(&config), &d)

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/share"
 	"github.com/oncelog/oncelog/internal/store/grouprecord"
 )
@@ -69,7 +70,7 @@ func TestShareGroup_Administration(t *testing.T) {
 	if len(list) != 1 || list[0].ProtocolType != "share" || list[0].GroupState != "Stable" || !b.Groups()[0].Share {
 		t.Errorf("the share groups are %+v", list)
 	}
-	records, err := b.Store().Groups().Records(t.Context(), "queue")
+	records, err := owner.Inside(b.Store().Groups()).Records(t.Context(), "queue")
 	var types []grouprecord.Type
 	for _, r := range records {
 		key, _, _ := grouprecord.ReadKey(r.Key)

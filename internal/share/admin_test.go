@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/share"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/store/grouprecord"
@@ -23,7 +24,7 @@ import (
 
 // listed returns what __consumer_offsets says about the partitions of the group.
 func (r *rig) listed() string {
-	records, err := r.store.Groups().Records(r.ctx, "g")
+	records, err := owner.Inside(r.store.Groups()).Records(r.ctx, "g")
 	if r.must(err); len(records) == 0 {
 		return "nothing"
 	}

@@ -6,6 +6,8 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/membership"
+	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // All methods in this file are called with the mu of the group held.
@@ -65,11 +67,11 @@ func (c *Coordinator) publish(g *liveGroup, queues []membership.TopicID) (some b
 		return false, err
 	}
 	for _, records := range g.machine.Batches() {
-		list := make([]oncelog.GroupRecord, len(records))
+		list := make([]storage.GroupRecord, len(records))
 		for i, r := range records {
-			list[i] = oncelog.GroupRecord(r)
+			list[i] = storage.GroupRecord(r)
 		}
-		at, err := c.store.Groups().PublishRecords(c.ctx, g.name, list)
+		at, err := owner.Inside(c.store.Groups()).PublishRecords(c.ctx, g.name, list)
 		if err != nil {
 			return some, err
 		}

@@ -224,7 +224,7 @@ func TestFollower_RefusesWrites(t *testing.T) {
 			for _, err := range []error{
 				second(f.Append(ctx, t0, c.record("", "v", 0), oncelog.AppendOptions{})), second(p.DeleteRecords(ctx, 1)),
 				f.CreateTopic(ctx, "t", oncelog.TopicConfig{}), f.AlterTopic(ctx, "t", oncelog.TopicConfig{}), f.AddPartitions(ctx, "t", 3), f.DeleteTopic(ctx, "t"),
-				f.SetProperty(ctx, "a", "b"), f.Configure(ctx, oncelog.KafkaOptions{}),
+				f.SetProperty(ctx, "a", "b"), owner.Inside(f).Configure(ctx, oncelog.KafkaOptions{}),
 				f.Groups().Commit(ctx, "g", nil, oncelog.CommitOptions{}), f.Groups().Delete(ctx, "g"),
 				second(f.NewProducer(ctx, oncelog.ProducerOptions{})), second(f.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "x"})),
 				second(f.Transactions().Describe(ctx, "x")),
@@ -268,7 +268,7 @@ func TestLeader_Limits(t *testing.T) {
 		entries := len(c.entries)
 		wantError(s.CreateTopic(ctx, "u", large), oncelog.ErrInvalidConfig)
 		wantError(s.AlterTopic(ctx, "t", large), oncelog.ErrInvalidConfig)
-		wantError(s.Configure(ctx, oncelog.KafkaOptions{Defaults: map[string]string{"max.message.bytes": "100000000", "segment.bytes": "1000000000"}}), oncelog.ErrInvalidConfig)
+		wantError(owner.Inside(s).Configure(ctx, oncelog.KafkaOptions{Defaults: map[string]string{"max.message.bytes": "100000000", "segment.bytes": "1000000000"}}), oncelog.ErrInvalidConfig)
 		wantError(s.CreateTopic(ctx, "t", oncelog.TopicConfig{}), oncelog.ErrTopicExists)
 		want(len(c.entries) == entries && c.nodes[0].Err() == nil, "a refused change was committed")
 		for _, entry := range [][]byte{{2, 1}, {1, 9}, {1, 1, 7}, {1, 3}, append([]byte{1, 2}, `{"rename":"t"}`...)} {

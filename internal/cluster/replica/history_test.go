@@ -230,7 +230,7 @@ func (h *history) write(s *oncelog.Store) error {
 		_, err := h.leader.Checkpoint(ctx)
 		return err
 	case op < 17:
-		return s.ChangeTopicDefaults(ctx, func(d *oncelog.TopicDefaults) error {
+		return owner.Inside(s).ChangeTopicDefaults(ctx, func(d *oncelog.TopicDefaults) error {
 			d.Cluster = map[string]string{"index.interval.bytes": fmt.Sprint(100 + h.serial)}
 			return nil
 		})
@@ -329,7 +329,7 @@ func (h *history) finish() {
 	for _, n := range h.nodes {
 		h.recover(n)
 		wantEqual(n.store(), w)
-		want(fmt.Sprint(n.store().TopicDefaults().Cluster) == fmt.Sprint(w.TopicDefaults().Cluster), "the defaults are %v, want %v", n.store().TopicDefaults(), w.TopicDefaults())
+		want(fmt.Sprint(owner.Inside(n.store()).TopicDefaults().Cluster) == fmt.Sprint(owner.Inside(w).TopicDefaults().Cluster), "the defaults are %v, want %v", owner.Inside(n.store()).TopicDefaults(), owner.Inside(w).TopicDefaults())
 		wantEqual(n.powerLoss(h.r).catchUp().store(), w)
 	}
 	h.checkRecords(w)

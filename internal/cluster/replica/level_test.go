@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/store/topicconfig"
 )
 
@@ -14,7 +15,7 @@ func TestConfigs_NeedFeatureLevel(t *testing.T) {
 			n, level := c.add(oncelog.Options{}), 3
 			n.lock().Level = func() int { return level }
 			s, _ := n.join().lead()
-			check(s.Configure(ctx, oncelog.KafkaOptions{}))
+			check(owner.Inside(s).Configure(ctx, oncelog.KafkaOptions{}))
 			check(s.CreateTopic(ctx, "old", oncelog.TopicConfig{}))
 
 			configs := map[string]string{name: "1000"}
@@ -22,7 +23,7 @@ func TestConfigs_NeedFeatureLevel(t *testing.T) {
 			settings := topicconfig.Settings{Configs: configs}
 			check(settings.Apply((*topicconfig.Config)(&topic), &topicconfig.Defaults{}))
 			changeDefaults := func(change func(*oncelog.TopicDefaults)) error {
-				return s.ChangeTopicDefaults(ctx, func(d *oncelog.TopicDefaults) error {
+				return owner.Inside(s).ChangeTopicDefaults(ctx, func(d *oncelog.TopicDefaults) error {
 					change(d)
 					return nil
 				})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -58,7 +59,7 @@ func outliveShortage(w *world, n int, errno syscall.Errno) (met bool) {
 		if err := s.CreateTopic(ctx, "new", config); err != nil {
 			return struct{}{}, err
 		}
-		return struct{}{}, s.CreateStateTopic(ctx, "__consumer_offsets")
+		return struct{}{}, owner.Inside(s).CreateStateTopic(ctx, "__consumer_offsets")
 	})
 	w.note("the topics are created: %v", err)
 	w.sleep(time.Second)

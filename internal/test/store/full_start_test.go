@@ -9,10 +9,12 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/store/grouprecord"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // withBatches returns a store whose topic t has some batches of 20 kB in each partition.
@@ -83,7 +85,7 @@ func (s *starved) restartOnTakenDisk() {
 // publishMember stores a record of the members of a classic group, as a rebalance does.
 func (s *starved) publishMember(ctx context.Context) error {
 	key := grouprecord.AppendKey(nil, grouprecord.TypeClassic, "g")
-	at, err := s.Groups().PublishRecords(ctx, "g", []oncelog.GroupRecord{{Key: key, Value: make([]byte, 500)}})
+	at, err := owner.Inside(s.Groups()).PublishRecords(ctx, "g", []storage.GroupRecord{{Key: key, Value: make([]byte, 500)}})
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -18,7 +19,7 @@ func TestGroups_PublishSome(t *testing.T) {
 	first, second := oncelog.TopicPartition{Topic: "orders"}, oncelog.TopicPartition{Topic: "orders", Index: 1}
 	tooLong := oncelog.OffsetOf(second, 5)
 	tooLong.Metadata = strings.Repeat("x", 5000)
-	at, errs := s.Groups().Publish(t.Context(), "billing", []oncelog.OffsetCommit{
+	at, errs := owner.Inside(s.Groups()).Publish(t.Context(), "billing", []oncelog.OffsetCommit{
 		tooLong, oncelog.OffsetOf(first, 7), oncelog.OffsetOf(oncelog.TopicPartition{Topic: "absent"}, 1),
 	})
 	if len(errs) != 3 || !errors.Is(errs[0], oncelog.ErrMetadataTooLong) || errs[1] != nil || !errors.Is(errs[2], oncelog.ErrUnknownPartition) {
@@ -44,7 +45,7 @@ func TestGroups_PublishTransactional(t *testing.T) {
 		t.Fatal(err)
 	}
 	tp := oncelog.TopicPartition{Topic: "orders"}
-	at, errs := s.Groups().PublishTransactional(t.Context(), oncelog.TransactionalCommit{
+	at, errs := owner.Inside(s.Groups()).PublishTransactional(t.Context(), oncelog.TransactionalCommit{
 		Group: "billing", TransactionalID: "p", Producer: producer, Offsets: []oncelog.OffsetCommit{oncelog.OffsetOf(tp, 7)}})
 	if errs != nil || at.End == 0 {
 		t.Fatalf("PublishTransactional = %+v, %v", at, errs)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -150,7 +151,7 @@ func TestGroups_NegativeOffsetOfClient(t *testing.T) {
 		s, tp := newStore(t, 1, oncelog.Options{}), partition(0)
 		mustAppend(t, s, tp, "a", "b", "c")
 		for _, next := range []int64{2, offset} {
-			at, errs := s.Groups().Publish(t.Context(), "g", []oncelog.OffsetCommit{oncelog.OffsetOf(tp, next)})
+			at, errs := owner.Inside(s.Groups()).Publish(t.Context(), "g", []oncelog.OffsetCommit{oncelog.OffsetOf(tp, next)})
 			if errs == nil {
 				errs = s.Await(t.Context(), []oncelog.Position{at}, oncelog.DurabilityDefault)
 			}

@@ -16,6 +16,7 @@ import (
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -152,20 +153,24 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 		})
 	},
 	"Store.ChangeTopicDefaults": func(ctx context.Context, b *hungBed) {
-		_ = b.store.Configure(ctx, oncelog.KafkaOptions{})
-		_ = b.store.ChangeTopicDefaults(ctx, func(d *oncelog.TopicDefaults) error {
+		_ = owner.Inside(b.store).Configure(ctx, oncelog.KafkaOptions{})
+		_ = owner.Inside(b.store).ChangeTopicDefaults(ctx, func(d *oncelog.TopicDefaults) error {
 			d.Node["retention.ms"] = "1"
 			return nil
 		})
 	},
-	"Store.CheckTier":        func(ctx context.Context, b *hungBed) { _ = b.store.CheckTier(ctx) },
-	"Store.Configure":        func(ctx context.Context, b *hungBed) { _ = b.store.Configure(ctx, oncelog.KafkaOptions{}) },
-	"Store.CreateStateTopic": func(ctx context.Context, b *hungBed) { _ = b.store.CreateStateTopic(ctx, "__transaction_state") },
-	"Store.Close":            func(ctx context.Context, b *hungBed) { _ = b.store.Close(ctx) },
-	"Store.CreateTopic":      func(ctx context.Context, b *hungBed) { _ = b.store.CreateTopic(ctx, "b", oncelog.TopicConfig{}) },
-	"Store.DeleteTopic":      func(ctx context.Context, b *hungBed) { _ = b.store.DeleteTopic(ctx, "a") },
-	"Store.EnsureTopic":      func(ctx context.Context, b *hungBed) { _ = b.store.EnsureTopic(ctx, "b", oncelog.TopicConfig{}) },
-	"Store.LoadOnceIDs":      func(ctx context.Context, b *hungBed) { _ = b.store.LoadOnceIDs(ctx, "a") },
+	"Store.CheckTier": func(ctx context.Context, b *hungBed) { _ = b.store.CheckTier(ctx) },
+	"Store.Configure": func(ctx context.Context, b *hungBed) {
+		_ = owner.Inside(b.store).Configure(ctx, oncelog.KafkaOptions{})
+	},
+	"Store.CreateStateTopic": func(ctx context.Context, b *hungBed) {
+		_ = owner.Inside(b.store).CreateStateTopic(ctx, "__transaction_state")
+	},
+	"Store.Close":       func(ctx context.Context, b *hungBed) { _ = b.store.Close(ctx) },
+	"Store.CreateTopic": func(ctx context.Context, b *hungBed) { _ = b.store.CreateTopic(ctx, "b", oncelog.TopicConfig{}) },
+	"Store.DeleteTopic": func(ctx context.Context, b *hungBed) { _ = b.store.DeleteTopic(ctx, "a") },
+	"Store.EnsureTopic": func(ctx context.Context, b *hungBed) { _ = b.store.EnsureTopic(ctx, "b", oncelog.TopicConfig{}) },
+	"Store.LoadOnceIDs": func(ctx context.Context, b *hungBed) { _ = b.store.LoadOnceIDs(ctx, "a") },
 	"Store.Fetch": func(ctx context.Context, b *hungBed) {
 		_, _ = b.store.Fetch(ctx, []oncelog.FetchRequest{{TopicPartition: b.at, Offset: b.next}}, oncelog.FetchOptions{BytesMin: 1, WaitMax: time.Hour})
 	},
@@ -306,9 +311,9 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 	"Groups.FetchAll": func(ctx context.Context, b *hungBed) { _, _ = b.store.Groups().FetchAll(ctx, nil, "g", true) },
 	"Groups.List":     func(ctx context.Context, b *hungBed) { _, _ = b.store.Groups().List(ctx) },
 	"Groups.PublishRecords": func(ctx context.Context, b *hungBed) {
-		_, _ = b.store.Groups().PublishRecords(ctx, "g", []oncelog.GroupRecord{{Key: []byte("\x00\x03\x00\x01g"), Value: []byte("epoch")}})
+		_, _ = owner.Inside(b.store.Groups()).PublishRecords(ctx, "g", []storage.GroupRecord{{Key: []byte("\x00\x03\x00\x01g"), Value: []byte("epoch")}})
 	},
-	"Groups.Records": func(ctx context.Context, b *hungBed) { _, _ = b.store.Groups().Records(ctx, "g") },
+	"Groups.Records": func(ctx context.Context, b *hungBed) { _, _ = owner.Inside(b.store.Groups()).Records(ctx, "g") },
 
 	"Partition.Append": func(ctx context.Context, b *hungBed) {
 		_, _ = b.partition.Append(ctx, recordsOf(batch.Plain, "x"), oncelog.AppendOptions{})
@@ -375,10 +380,10 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 	},
 
 	"Groups.Publish": func(ctx context.Context, b *hungBed) {
-		b.store.Groups().Publish(ctx, "g", []oncelog.OffsetCommit{oncelog.OffsetOf(b.at, 2)})
+		owner.Inside(b.store.Groups()).Publish(ctx, "g", []oncelog.OffsetCommit{oncelog.OffsetOf(b.at, 2)})
 	},
 	"Groups.PublishTransactional": func(ctx context.Context, b *hungBed) {
-		b.store.Groups().PublishTransactional(ctx, oncelog.TransactionalCommit{
+		owner.Inside(b.store.Groups()).PublishTransactional(ctx, oncelog.TransactionalCommit{
 			Group: "g", TransactionalID: "id", Producer: b.transactor.ID(), Offsets: []oncelog.OffsetCommit{oncelog.OffsetOf(b.at, 2)},
 		})
 	},

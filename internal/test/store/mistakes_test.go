@@ -13,6 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -271,9 +272,9 @@ func TestStore_CloseReportsUnseenLoss(t *testing.T) {
 
 func TestStore_TopicDefaultsAreACopy(t *testing.T) {
 	s := newStore(t, 1, oncelog.Options{})
-	succeed(t, s.Configure(t.Context(), oncelog.KafkaOptions{Defaults: map[string]string{"retention.ms": "5000000"}}))
-	clear(s.TopicDefaults().Static)
-	if got := s.TopicDefaults().Static["retention.ms"]; got != "5000000" {
+	succeed(t, owner.Inside(s).Configure(t.Context(), oncelog.KafkaOptions{Defaults: map[string]string{"retention.ms": "5000000"}}))
+	clear(owner.Inside(s).TopicDefaults().Static)
+	if got := owner.Inside(s).TopicDefaults().Static["retention.ms"]; got != "5000000" {
 		t.Errorf("retention.ms is %q", got)
 	}
 }

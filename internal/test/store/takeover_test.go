@@ -180,7 +180,7 @@ func TestTakeOver_PowerLoss(t *testing.T) {
 	}
 	for i, clone := range during {
 		s, said := moveIn(t, clone, "meta", complete(oncelog.TakeOverAuto))
-		if !strings.Contains(must(s.Property(kraft.AccessProperty)), "User:hr") || s.TopicDefaults().Cluster["max.message.bytes"] != "3000000" {
+		if !strings.Contains(must(s.Property(kraft.AccessProperty)), "User:hr") || owner.Inside(s).TopicDefaults().Cluster["max.message.bytes"] != "3000000" {
 			t.Errorf("crash %d: rules or defaults are missing: %s", i, said)
 		}
 		wantTrimmed(t, s, dueOnNode...)
@@ -197,9 +197,9 @@ func TestTopicDefaults_Changed(t *testing.T) {
 	s, _ = moveIn(t, fsys, "meta", &oncelog.KafkaOptions{Defaults: map[string]string{"retention.ms": "-1"}, DefaultsComplete: true})
 	full := errors.New("no space")
 	fsys.SetPlan(faultfs.FailNth(0, full))
-	err := s.ChangeTopicDefaults(t.Context(), func(d *oncelog.TopicDefaults) error { d.Cluster["retention.ms"] = "1"; return nil })
-	if _, changed := s.TopicDefaults().Cluster["retention.ms"]; !errors.Is(err, full) || changed {
-		t.Errorf("got %v and %v", err, s.TopicDefaults())
+	err := owner.Inside(s).ChangeTopicDefaults(t.Context(), func(d *oncelog.TopicDefaults) error { d.Cluster["retention.ms"] = "1"; return nil })
+	if _, changed := owner.Inside(s).TopicDefaults().Cluster["retention.ms"]; !errors.Is(err, full) || changed {
+		t.Errorf("got %v and %v", err, owner.Inside(s).TopicDefaults())
 	}
 	wantTrimmed(t, s)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -22,7 +23,7 @@ func newPowered(t *testing.T, o oncelog.Options) *powered {
 	for _, name := range []string{"a", "b"} {
 		check(m.CreateTopic(t.Context(), name, oncelog.TopicConfig{}))
 	}
-	check(m.CreateStateTopic(t.Context(), offsetsTopic))
+	check(owner.Inside(m.Store).CreateStateTopic(t.Context(), offsetsTopic))
 	return m
 }
 

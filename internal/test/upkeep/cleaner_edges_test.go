@@ -40,7 +40,7 @@ func TestCompact_DeletedWhileMapped(t *testing.T) {
 // TestPolicy_SetBackByAProgram: a zero is the default, also in a topic that a client has configured.
 func TestPolicy_SetBackByAProgram(t *testing.T) {
 	r := newRig(t, oncelog.TopicConfig{Settings: `{"oncelog":1,"configs":{"cleanup.policy":"compact","delete.retention.ms":"1"}}`}, direct)
-	must(t, r.Configure(t.Context(), oncelog.KafkaOptions{}))
+	must(t, owner.Inside(r.Store).Configure(t.Context(), oncelog.KafkaOptions{}))
 	info, _ := r.Topic(tp.Topic)
 	if info.Config.TombstoneAge != time.Millisecond {
 		t.Fatalf("%+v", info.Config)
@@ -67,7 +67,7 @@ func TestCompact_Extremes(t *testing.T) {
 		})
 		must(t, r.AlterTopic(t.Context(), tp.Topic, oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, Settings: `{"oncelog":1,"configs":{"cleanup.policy":"compact",` + configs + `}}`}))
 		r.fill(rand.New(rand.NewPCG(7, 7)), 30, 8)
-		must(t, r.Configure(t.Context(), oncelog.KafkaOptions{}))
+		must(t, owner.Inside(r.Store).Configure(t.Context(), oncelog.KafkaOptions{}))
 		for range 3 {
 			r.compact()
 			r.now.Add(1000)

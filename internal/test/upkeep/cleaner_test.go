@@ -294,7 +294,7 @@ func TestPolicy_OfEarlierReleases(t *testing.T) {
 		r.write(plain, "a=1", "a=2")
 		r.roll()
 		r.expectState("lag")
-		must(t, r.Configure(t.Context(), oncelog.KafkaOptions{}))
+		must(t, owner.Inside(r.Store).Configure(t.Context(), oncelog.KafkaOptions{}))
 		r.expectState("lag")
 	}
 }
@@ -306,7 +306,7 @@ func TestPolicy_DefaultsOfTheBroker(t *testing.T) {
 		`{"oncelog":1,"configs":{"cleanup.policy":"compact","min.compaction.lag.ms":"0"}}`: "due",
 	} {
 		r := newRig(t, oncelog.TopicConfig{Settings: settings}, direct)
-		must(t, r.Configure(t.Context(), oncelog.KafkaOptions{Defaults: map[string]string{"min.compaction.lag.ms": "60000"}}))
+		must(t, owner.Inside(r.Store).Configure(t.Context(), oncelog.KafkaOptions{Defaults: map[string]string{"min.compaction.lag.ms": "60000"}}))
 		r.write(plain, "a=1")
 		r.roll()
 		r.expectState(want)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -55,7 +56,7 @@ func TestUpload_StoreWithoutBucketIsUnchanged(t *testing.T) {
 	if err := s.CreateTopic(t.Context(), "__oncelog_tier", oncelog.TopicConfig{}); !errors.Is(err, oncelog.ErrInternalTopic) {
 		t.Errorf("creating the state topic: %v", err)
 	}
-	if err := s.CreateStateTopic(t.Context(), "__oncelog_tier"); !errors.Is(err, oncelog.ErrUnknownPartition) {
+	if err := owner.Inside(s.Store).CreateStateTopic(t.Context(), "__oncelog_tier"); !errors.Is(err, oncelog.ErrUnknownPartition) {
 		t.Errorf("asking for the state topic: %v", err)
 	}
 	check(t, s.CreateTopic(t.Context(), "plain", oncelog.TopicConfig{}))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/store/datadir"
@@ -212,12 +213,12 @@ func TestLostManifest_UploadedTopicIsNotCompacted(t *testing.T) {
 				t.Errorf("setting the policy returns %v", err)
 			}
 
-			b.ok(b.store.Configure(t.Context(), oncelog.KafkaOptions{DefaultsComplete: true}))
+			b.ok(owner.Inside(b.store).Configure(t.Context(), oncelog.KafkaOptions{DefaultsComplete: true}))
 			followsDefaults := topicconfig.Settings{Configs: map[string]string{"segment.bytes": "1048576"}}
 			var config catalog.TopicConfig
 			b.ok(followsDefaults.Apply(&config, &topicconfig.Defaults{}))
 			b.ok(b.store.AlterTopic(t.Context(), events.Topic, oncelog.TopicConfig(config)))
-			err = b.store.ChangeTopicDefaults(t.Context(), func(d *oncelog.TopicDefaults) error {
+			err = owner.Inside(b.store).ChangeTopicDefaults(t.Context(), func(d *oncelog.TopicDefaults) error {
 				d.Cluster = map[string]string{"cleanup.policy": "compact"}
 				return nil
 			})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/text"
 	"github.com/oncelog/oncelog/internal/store/topicconfig"
 	"github.com/oncelog/oncelog/log"
@@ -68,7 +69,7 @@ func (s *serving) topicPage(w http.ResponseWriter, r *http.Request) {
 		slices.SortStableFunc(partitions, func(a, b partitionRow) int { return cmp.Compare(b.Bytes, a.Bytes) })
 	}
 	v.Partitions = newTable(&v.frame, "partitions", partitions, partitionsFirst)
-	main, others := describeConfigs(&info, store.TopicDefaults())
+	main, others := describeConfigs(&info, owner.Inside(store).TopicDefaults())
 	if v.Follows() { // only the leader's store has the current defaults
 		main, others = slices.DeleteFunc(main, func(c configRow) bool { return !c.Own }), nil
 	}
