@@ -84,7 +84,7 @@ func (s *Store) Undecided(tp TopicPartition) (u Undecided, held bool, err error)
 		}
 	}
 	if u.TransactionalID == "" {
-		u.Unknown = s.transactions.Missing(context.Background())
+		u.Unknown = owner.Inside(s.transactions).Missing(context.Background())
 	}
 	m, err := l.Measure(u.Offset, ReadUncommitted)
 	u.Bytes = m.Bytes
@@ -96,24 +96,25 @@ func (s *Store) openTransactions(o Options) error {
 	s.participants = &participants{catalog: s.catalog, producers: s.producers, level: cmp.Or(o.Durability, DurabilityFsync), lost: s.catalog.Lost(), segmentBytes: min(cmp.Or(o.SegmentBytes, stateSegmentBytes), stateSegmentBytes)}
 	state := s.catalog.StateTopic(topic.TransactionState)
 	t := o.Transactions
-	t.ReadOnly, t.CompleteDecided = o.ReadOnly || t.ReadOnly, !o.ReadOnly && t.CompleteDecided
+	host := owner.Inside(&t).Host()
+	t.ReadOnly, host.CompleteDecided = o.ReadOnly || t.ReadOnly, !o.ReadOnly && host.CompleteDecided
 	t.Torn = s.participants.torn
 	if info, found := s.catalog.Topic(topic.TransactionState); found {
-		t.Foreign = t.Foreign || info.Foreign
+		host.Foreign = host.Foreign || info.Foreign
 	}
-	s.participants.kafka = state.Node || t.Foreign
+	s.participants.kafka = state.Node || host.Foreign
 	for _, name := range s.catalog.Deleted() {
 		s.participants.deleted.Store(name, nil)
 	}
 	if state.Exists {
-		_, t.Unplaced = state.PartitionOf("")
-		t.Assumed = state.Doubt()
+		_, host.Unplaced = state.PartitionOf("")
+		host.Assumed = state.Doubt()
 	}
 	whole := false
 	t.Whole = func() { whole = true }
 	t.Manual = t.Manual || o.Manual
 	if t.Now == nil {
-		t.Now, t.Clock = s.now, s.clock
+		t.Now, host.Clock = s.now, s.clock
 	}
 	if !o.ReadOnly { // the store may be opened with another level than before
 		if err := s.participants.raise(context.Background(), DurabilityDefault); err != nil {
@@ -151,7 +152,9 @@ func (s *Store) openTransactions(o Options) error {
 
 // openFollower gives the store of a follower its coordinator and groups, which write nothing.
 func (s *Store) openFollower(ctx context.Context) (err error) {
-	if s.transactions, err = txn.Open(ctx, txn.Options{Manual: true, Now: s.now, Clock: s.clock}, noParticipants{}); err != nil {
+	o := txn.Options{Manual: true, Now: s.now}
+	owner.Inside(&o).Host().Clock = s.clock
+	if s.transactions, err = txn.Open(ctx, o, noParticipants{}); err != nil {
 		return err
 	}
 	s.closeTransactions, s.reopened = owner.Inside(s.transactions).Own()
@@ -333,7 +336,7 @@ func (p *participants) elsewhere(name string) bool {
 
 // forgetDeleted removes the names of deleted topics without ongoing transactions.
 func (p *participants) forgetDeleted(ctx context.Context, c *txn.Coordinator) error {
-	if len(p.catalog.Deleted()) == 0 || c.Missing(ctx) != nil {
+	if len(p.catalog.Deleted()) == 0 || owner.Inside(c).Missing(ctx) != nil {
 		return nil
 	}
 	open := map[string]bool{}

@@ -135,7 +135,7 @@ func (s *Store) reportStalls(now time.Duration, reported map[WaitsFor]bool) {
 			add(on, 1, now-since, tp)
 		}
 	})
-	if n, waited, tp := s.transactions.Stalled(stallAfter); n > 0 {
+	if n, waited, tp := owner.Inside(s.transactions).Stalled(stallAfter); n > 0 {
 		add(WaitsForMarker, n, waited, tp)
 	}
 	stalled := 0

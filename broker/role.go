@@ -129,7 +129,7 @@ func (b *Broker) lead(ctx context.Context, store *oncelog.Store) (*role, error) 
 		_ = r.prepareTimerInput(ctx, o.Topic)
 	}
 	r.declare(ctx)
-	r.idsFullAt = store.Transactions().MemoryBytes() + b.options.storedMax()
+	r.idsFullAt = owner.Inside(store.Transactions()).MemoryBytes() + b.options.storedMax()
 	b.begin(ctx, r)
 	r.leads = true
 	r.refreshLimits()

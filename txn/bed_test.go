@@ -195,7 +195,7 @@ func (b *bed) sleep(d time.Duration) {
 	const step = 30 * time.Second
 	for ; d > step; d -= step {
 		b.step(step)
-		b.c.o.Clock.Look()
+		b.c.o.host.Clock.Look()
 	}
 	b.step(d)
 	b.c.Work(context.Background())

@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/clock"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -308,9 +309,9 @@ func TestExpiration(t *testing.T) {
 	if got := len(b.c.List(Filter{})); got != 2 {
 		t.Fatalf("%d ids are known, want 2", got)
 	}
-	both := b.c.MemoryBytes()
+	both := owner.Inside(b.c).MemoryBytes()
 	b.sleep(2 * time.Hour) // y was aborted meanwhile, which counts as a use
-	if left := b.c.MemoryBytes(); left == 0 || 2*left != both {
+	if left := owner.Inside(b.c).MemoryBytes(); left == 0 || 2*left != both {
 		t.Errorf("two ids took %d bytes, and one takes %d", both, left)
 	}
 	if got := b.c.List(Filter{}); len(got) != 1 || got[0].TransactionalID != "y" {

@@ -80,7 +80,7 @@ func (c *Coordinator) schedule(e *entry) {
 		return
 	}
 	if e.t.due == 0 {
-		e.t.due = c.o.Clock.Lived() + int64(e.t.TimeoutMs)
+		e.t.due = c.o.host.Clock.Lived() + int64(e.t.TimeoutMs)
 	}
 	if e.scheduled == 0 || e.t.due < e.scheduled {
 		c.scheduleAt(e, e.t.due)
@@ -100,14 +100,14 @@ func (c *Coordinator) dueOf(t *Transaction) int64 {
 		return 0
 	}
 	left := sort.Search(int(max(t.TimeoutMs, 0)), func(left int) bool {
-		return c.o.Clock.Cutoff(time.Duration(int(t.TimeoutMs)-left) * time.Millisecond).IsOld(t.StartMs)
+		return c.o.host.Clock.Cutoff(time.Duration(int(t.TimeoutMs)-left) * time.Millisecond).IsOld(t.StartMs)
 	})
-	return max(c.o.Clock.Lived()+int64(left), 1)
+	return max(c.o.host.Clock.Lived()+int64(left), 1)
 }
 
 // abortExpired aborts the ongoing transactions whose timeout has passed.
 func (c *Coordinator) abortExpired(ctx context.Context) {
-	lived := c.o.Clock.Lived()
+	lived := c.o.host.Clock.Lived()
 	for ctx.Err() == nil {
 		d, due := c.deadlines.take(lived)
 		if !due {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -72,7 +73,7 @@ func TestStatePartition_NotAvailable(t *testing.T) {
 				t.Errorf("init is %s, want %s: %v", ClassOf(err), want, err)
 			}
 			b.want(b.c.Abort(ctx, away), cause, "abort")
-			b.want(b.c.Missing(ctx), cause, "missing")
+			b.want(owner.Inside(b.c).Missing(ctx), cause, "missing")
 			if got := b.c.List(Filter{}); len(got) != 1 || got[0].TransactionalID != here {
 				t.Errorf("list: %+v", got)
 			}
@@ -155,7 +156,7 @@ func TestParticipant_Elsewhere(t *testing.T) {
 func TestUnplaced(t *testing.T) {
 	b, here, away, _, _ := newPart(t)
 	cause := errors.New("how many partitions there are is not known")
-	b.o.Unplaced = cause
+	b.o.host.Unplaced = cause
 	b.reopen()
 	b.sleep(time.Hour)
 	for _, id := range []string{here, away} {
@@ -168,5 +169,5 @@ func TestUnplaced(t *testing.T) {
 	}
 	_, err := b.c.Describe(ctx, "another")
 	b.want(err, cause, "describe")
-	b.want(b.c.Missing(ctx), cause, "missing")
+	b.want(owner.Inside(b.c).Missing(ctx), cause, "missing")
 }

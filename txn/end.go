@@ -175,7 +175,7 @@ func (h *handle) finish(ctx context.Context, at position, o EndOptions, rest *[]
 // settled waits for a decided transaction that another goroutine completes.
 func (c *Coordinator) settled(ctx context.Context, id string, o EndOptions) error {
 	if !o.Async {
-		if err := c.Settle(ctx, id); err != nil {
+		if err := owner.Inside(c).Settle(ctx, id); err != nil {
 			return unsure(err)
 		}
 	}

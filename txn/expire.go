@@ -16,7 +16,7 @@ const expiryInterval = time.Hour
 // The id of a store's open producer stays. Otherwise that producer could not find out that another one has had the id
 // meanwhile, and would fence its successor. A producer that is created during the search has just used its id.
 func (c *Coordinator) forgetExpired(ctx context.Context) {
-	since := c.o.Clock.Cutoff(c.o.Expiration)
+	since := c.o.host.Clock.Cutoff(c.o.Expiration)
 	var open map[string]bool
 	if c.store != nil {
 		open = c.store.OpenIDs()

@@ -32,7 +32,7 @@ func (c *Coordinator) Hanging(ctx context.Context, age time.Duration) ([]Hanging
 	if age == 0 {
 		age = c.o.TimeoutMax + 5*time.Minute
 	}
-	missing, old := c.certain(ctx), c.o.Clock.Cutoff(age)
+	missing, old := c.certain(ctx), c.o.host.Clock.Cutoff(age)
 	ids := c.producers()
 	var found []Hanging
 	doubt := false
@@ -92,7 +92,7 @@ func (t *Transaction) ends(tp storage.TopicPartition) bool {
 // producer has in that partition, and returns when the marker is as durable as the partition requires.
 //
 // It returns ErrInvalidState if the transaction is no longer ongoing, or if a transactional id will end it. It
-// returns ErrUnavailable if the transaction may belong to an id that is unavailable; see Missing. The other
+// returns ErrUnavailable if the transaction may belong to an id that is unavailable. The other
 // errors are those of Participants.Partition and log.Log.AppendMarker, log.ErrReadOnly and ErrClosed.
 func (c *Coordinator) EndHanging(ctx context.Context, h Hanging) error {
 	if err := c.writable(); err != nil {

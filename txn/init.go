@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/units"
 	"github.com/oncelog/oncelog/log"
 )
@@ -71,7 +72,7 @@ func (c *Coordinator) InitProducerID(ctx context.Context, id string, o InitOptio
 		if !errors.Is(err, ErrConcurrent) || !o.Wait {
 			return p, err
 		}
-		if err := c.Settle(ctx, id); err != nil {
+		if err := owner.Inside(c).Settle(ctx, id); err != nil {
 			return none, err
 		}
 	}
@@ -173,7 +174,7 @@ func (c *Coordinator) fence(ctx context.Context, id string, why EventKind) (posi
 			return decision{}, nil
 		case s.pending != pendingNone:
 			return decision{}, ErrConcurrent
-		case s.State != Ongoing || why == EventTimedOut && !s.expired(c.o.Clock.Lived()):
+		case s.State != Ongoing || why == EventTimedOut && !s.expired(c.o.host.Clock.Lived()):
 			return decision{}, nil
 		case s.inDoubt():
 			return decision{}, nil

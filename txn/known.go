@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 )
 
@@ -32,8 +33,8 @@ func (h *handle) usable(ctx context.Context) error {
 	if err := h.current(ctx); err != nil {
 		return err
 	}
-	if c.o.Unplaced != nil {
-		return unavailable(id, c.o.Unplaced)
+	if c.o.host.Unplaced != nil {
+		return unavailable(id, c.o.host.Unplaced)
 	}
 	if c.states[h.n].log.Load() == nil {
 		return c.begin(ctx, h.n)
@@ -72,9 +73,9 @@ func (h *handle) current(ctx context.Context) error {
 	if len(c.states) == 0 { // a read-only directory that never had a transaction
 		return nil
 	}
-	if c.o.Unplaced != nil {
+	if c.o.host.Unplaced != nil {
 		if _, err := c.described(id); err != nil {
-			return unavailable(id, c.o.Unplaced)
+			return unavailable(id, c.o.host.Unplaced)
 		}
 		return nil
 	}
@@ -123,9 +124,10 @@ var errNewer = errors.New("it has records of an unknown version; use a newer rel
 // Missing returns nil if the whole transaction log is available, so that List omits no id. Otherwise it returns
 // an error that wraps ErrUnavailable. The message names the first unavailable partition of the transaction log,
 // the reason, and what to do.
-func (c *Coordinator) Missing(ctx context.Context) error {
-	if c.o.Unplaced != nil {
-		return fmt.Errorf("%w: %w", ErrUnavailable, c.o.Unplaced)
+func (in inside) Missing(ctx context.Context) error {
+	c := in.Of
+	if c.o.host.Unplaced != nil {
+		return fmt.Errorf("%w: %w", ErrUnavailable, c.o.host.Unplaced)
 	}
 	var absent absence
 	for n := range c.states {
@@ -141,9 +143,9 @@ func (c *Coordinator) Missing(ctx context.Context) error {
 // certain returns nil if it is certain that an unknown producer has no transactional id.
 // Its errors are those of Missing.
 func (c *Coordinator) certain(ctx context.Context) error {
-	err := c.Missing(ctx)
-	if err == nil && c.o.Assumed != nil {
-		err = fmt.Errorf("%w: %w", ErrUnavailable, c.o.Assumed)
+	err := owner.Inside(c).Missing(ctx)
+	if err == nil && c.o.host.Assumed != nil {
+		err = fmt.Errorf("%w: %w", ErrUnavailable, c.o.host.Assumed)
 	}
 	return err
 }

@@ -141,7 +141,7 @@ func (f *Filter) hasProducer(id int64) bool {
 }
 
 // List returns the descriptions of the transactional ids that match f, sorted by id. It omits the ids whose
-// part of the transaction log is unavailable. Call Missing to find out whether there are any.
+// part of the transaction log is unavailable. Describe returns ErrUnavailable for such an id.
 func (c *Coordinator) List(f Filter) []Description {
 	all, most := c.matching(f)
 	return slices.AppendSeq(slices.Grow([]Description(nil), most), all)

@@ -58,7 +58,7 @@ func TestBlockedPartition(t *testing.T) {
 			t.Fatal(err)
 		}
 		b.serve(part("t", 3), nil)
-		if err := b.c.Settle(ctx, "z"); err != nil {
+		if err := owner.Inside(b.c).Settle(ctx, "z"); err != nil {
 			t.Fatal(err)
 		}
 		if d := time.Since(start); d > 2*retryAfter {

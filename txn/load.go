@@ -49,7 +49,7 @@ func (c *Coordinator) noteVersion(found *table) {
 // writesV0 reports whether ids without a record of a newer version get one of version 0.
 func (c *Coordinator) writesV0() bool {
 	newest := c.newest.Load()
-	return newest > 0 && newest%2 == 0 || newest == 0 && c.o.Foreign
+	return newest > 0 && newest%2 == 0 || newest == 0 && c.o.host.Foreign
 }
 
 // record is the newest record of an id with its offset.

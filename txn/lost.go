@@ -65,7 +65,7 @@ func (c *Coordinator) endLost(ctx context.Context, of func(*entry) bool, whole b
 
 // reopened does for one partition what Open does for all. lost is set if it may have lost records.
 func (c *Coordinator) reopened(ctx context.Context, tp topic.Partition, lost bool) error {
-	if c.writable() != nil || c.o.Unplaced != nil {
+	if c.writable() != nil || c.o.host.Unplaced != nil {
 		return nil
 	}
 	if tp.Topic == topic.TransactionState {
@@ -79,11 +79,11 @@ func (c *Coordinator) reopened(ctx context.Context, tp topic.Partition, lost boo
 			if err := c.read(ctx, int(tp.Index)); err != nil {
 				return err
 			}
-			return c.sweep(ctx, c.p.All(), every, c.Missing(ctx) == nil) // for ids that it has lost entirely
+			return c.sweep(ctx, c.p.All(), every, owner.Inside(c).Missing(ctx) == nil) // for ids that it has lost entirely
 		})
 	}
 	return c.untilAlone(ctx, func() error {
-		if err := c.sweep(ctx, slices.Values([]topic.Partition{tp}), every, c.Missing(ctx) == nil); err != nil || !lost {
+		if err := c.sweep(ctx, slices.Values([]topic.Partition{tp}), every, owner.Inside(c).Missing(ctx) == nil); err != nil || !lost {
 			return err
 		}
 		return c.abortTorn(ctx, func(e *entry) bool { return e.t.has(tp) })

@@ -45,7 +45,7 @@ func (b *bed) commitAndSyncDecision(p batch.Producer, tv2 bool) batch.Producer {
 func TestDecisionAmongOthers(t *testing.T) {
 	for _, c := range []struct{ tv2, v0 bool }{{true, false}, {false, false}, {true, true}, {false, true}} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
-			b := newBed(t, Options{Foreign: c.v0})
+			b := newBed(t, Options{host: hostOptions{Foreign: c.v0}})
 			p, sequences := b.init("x"), map[[2]int32]int32{}
 			send := func(indexes ...int32) {
 				for _, i := range indexes {

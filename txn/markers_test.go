@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/log"
@@ -218,7 +219,7 @@ func TestContextEnds(t *testing.T) {
 // mustEndAgain repeats End until it succeeds.
 func (b *bed) mustEndAgain(id string, p batch.Producer) batch.Producer {
 	b.t.Helper()
-	if err := b.c.Settle(ctx, id); err != nil {
+	if err := owner.Inside(b.c).Settle(ctx, id); err != nil {
 		b.t.Fatal(err)
 	}
 	return b.mustEnd(id, p, true)

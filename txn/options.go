@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/clock"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
@@ -15,6 +16,8 @@ import (
 // Options configures a coordinator. The zero value is ready to use: a field that is left at zero takes its
 // default.
 type Options struct {
+	optionsAccess
+
 	// TimeoutMax is the longest transaction timeout that a producer may request. The default is 15 minutes. The
 	// limit is 2³¹−1 ms, and a producer that requests it has no timeout.
 	TimeoutMax time.Duration
@@ -35,25 +38,9 @@ type Options struct {
 	// its client cannot continue. It does not affect which protocol version producers use.
 	TV1 bool
 
-	// Foreign is set if Kafka created the transaction log. The coordinator writes records in the version of the
-	// newest existing record. If there is none, Foreign selects version 0, which every Kafka can read.
-	Foreign bool
-
-	// Unplaced is set if a part of the transaction log is in another directory, so that the partition of an id
-	// cannot be determined. The coordinator then changes nothing, and reports this error as the reason.
-	Unplaced error
-	// Assumed is set if the transaction log is assumed to be complete without proof. A
-	// partition may then have an ongoing transaction whose record is in another
-	// directory. The error says what would prove that the log is complete.
-	Assumed error
-
 	// ReadOnly makes the coordinator read the transaction log without changing anything.
 	// Calls that would change something return log.ErrReadOnly.
 	ReadOnly bool
-	// CompleteDecided makes Open complete the decided transactions even with ReadOnly. Use it to prepare a
-	// directory for another program. If Torn reports partitions, Open also aborts the transactions that may
-	// have lost records, because the other program could not know about the loss.
-	CompleteDecided bool
 	// Torn reports whether a partition may have lost records that were only in the page cache when the power
 	// failed. Open aborts the ongoing transactions in such partitions. If the partition belongs to the
 	// transaction log, its ids get new producer ids, which fences their producers. If Torn is nil, no partition
@@ -66,16 +53,41 @@ type Options struct {
 
 	// Now returns the current time. The default is time.Now.
 	Now func() time.Time
-	// Clock measures timeouts and expiration. A store sets it. The default is a clock that uses Now.
-	//
-	// Deprecated: only a store needs this.
-	Clock *clock.Clock
 	// Events is called for each event, unless it is nil. It runs without a lock held, but must not call the
 	// coordinator.
 	Events func(Event)
 	// Manual disables background work. The program must call Work instead.
 	Manual bool
+
+	host hostOptions
 }
+
+// hostOptions are the options that only a store and the command set.
+type hostOptions struct {
+	// Foreign is set if Kafka created the transaction log. The coordinator writes records in the version of the
+	// newest existing record. If there is none, Foreign selects version 0, which every Kafka can read.
+	Foreign bool
+	// Unplaced is set if a part of the transaction log is in another directory, so that the partition of an id
+	// cannot be determined. The coordinator then changes nothing, and reports this error as the reason.
+	Unplaced error
+	// Assumed is set if the transaction log is assumed to be complete without proof. A
+	// partition may then have an ongoing transaction whose record is in another
+	// directory. The error says what would prove that the log is complete.
+	Assumed error
+	// CompleteDecided makes Open complete the decided transactions even with ReadOnly. Use it to prepare a
+	// directory for another program. If Torn reports partitions, Open also aborts the transactions that may
+	// have lost records, because the other program could not know about the loss.
+	CompleteDecided bool
+	// Clock measures timeouts and expiration. The default is a clock that uses Now.
+	Clock *clock.Clock
+}
+
+// optionsInside gives this module the hostOptions. owner.Inside returns it.
+type optionsInside struct{ Of *Options }
+
+type optionsAccess = owner.Access[optionsInside]
+
+func (in optionsInside) Host() *hostOptions { return &in.Of.host }
 
 func (o Options) withDefaults() Options {
 	if o.TimeoutMax == 0 {
@@ -100,8 +112,8 @@ func (o Options) withDefaults() Options {
 	if o.Whole == nil {
 		o.Whole = func() {}
 	}
-	if o.Clock == nil {
-		o.Clock = clock.New(o.Now)
+	if o.host.Clock == nil {
+		o.host.Clock = clock.New(o.Now)
 	}
 	if o.Now == nil {
 		o.Now = time.Now

@@ -228,8 +228,8 @@ func breaks(from, to *Transaction) string {
 // Settle waits until no change of a transactional id is in progress, so that its next transaction can begin.
 // Call it after ErrConcurrent instead of polling. It returns an error if ctx ends first, or if the change can
 // no longer be completed.
-func (c *Coordinator) Settle(ctx context.Context, id string) error {
-	s := c.shard(id)
+func (in inside) Settle(ctx context.Context, id string) error {
+	s := in.Of.shard(id)
 	for {
 		s.mu.Lock()
 		e := s.entries[id]
@@ -237,7 +237,7 @@ func (c *Coordinator) Settle(ctx context.Context, id string) error {
 			s.mu.Unlock()
 			return nil
 		}
-		if err := c.awaitSettled(ctx, s, e); err != nil {
+		if err := in.Of.awaitSettled(ctx, s, e); err != nil {
 			return err
 		}
 	}

@@ -39,7 +39,8 @@ func (w *waits) end(key int) {
 // Stalled returns the number of calls that have been waiting for the end of a transaction for longer than
 // after. It also returns the longest of these waits, and a partition in which that transaction has no marker
 // yet. The partition is the zero value if the call waits for the transaction log itself.
-func (c *Coordinator) Stalled(after time.Duration) (n int, longest time.Duration, unmarked storage.TopicPartition) {
+func (in inside) Stalled(after time.Duration) (n int, longest time.Duration, unmarked storage.TopicPartition) {
+	c := in.Of
 	c.waits.mu.Lock()
 	var id string
 	for _, w := range c.waits.underway {

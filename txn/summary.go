@@ -16,7 +16,7 @@ type summary struct {
 
 // summarizes reports whether the coordinator keeps only a summary of a record.
 func (c *Coordinator) summarizes(t *Transaction) bool {
-	return c.o.ReadOnly && !c.o.CompleteDecided && t.State != Ongoing && !t.State.decided() && len(t.Partitions) == 0 && t.twoPhase == nil
+	return c.o.ReadOnly && !c.o.host.CompleteDecided && t.State != Ongoing && !t.State.decided() && len(t.Partitions) == 0 && t.twoPhase == nil
 }
 
 func summaryOf(t *Transaction) *summary {

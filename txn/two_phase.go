@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -164,7 +165,7 @@ func (c *Coordinator) changeInTurn(ctx context.Context, id string, decide func(s
 		if !errors.Is(err, ErrConcurrent) {
 			return d, at, err
 		}
-		if err := c.Settle(ctx, id); err != nil {
+		if err := owner.Inside(c).Settle(ctx, id); err != nil {
 			return decision{}, position{}, err
 		}
 	}

@@ -106,7 +106,7 @@ func TestPrepared_LastEpoch(t *testing.T) {
 
 // TestPrepared_VersionZero: records of version 0 have no tags, so a prepared transaction gets version 1.
 func TestPrepared_VersionZero(t *testing.T) {
-	b := newBed(t, Options{Foreign: true})
+	b := newBed(t, Options{host: hostOptions{Foreign: true}})
 	id := b.prepare(b.takeOver())
 	for range 2 {
 		b.crash()

@@ -68,7 +68,7 @@ func TestRecordVersion_AsFound(t *testing.T) {
 // 0, which every Kafka can read, and a new one records of version 1.
 func TestRecordVersion_NoneFound(t *testing.T) {
 	for foreign, want := range map[bool]int16{true: 0, false: 1} {
-		b := newBed(t, Options{Foreign: foreign})
+		b := newBed(t, Options{host: hostOptions{Foreign: foreign}})
 		p := b.init("x")
 		b.mustSend("x", p, part("t", 0), 0, 1)
 		b.crash()

@@ -157,7 +157,7 @@ func (d *Dir) Survey() (s Survey, err error) {
 
 // asPlain calls do with the directory open as a plain store, which appends nothing.
 func (d *Dir) asPlain(o oncelog.Options, do func(*catalog.Catalog) error) error {
-	o.Transactions.ReadOnly, o.Transactions.CompleteDecided = true, false
+	o.Transactions.ReadOnly = true
 	h, err := openStores(d.path, o, catalog.Node{Lock: d.lock})
 	if err != nil {
 		return err

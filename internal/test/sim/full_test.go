@@ -13,6 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/test/sample"
@@ -185,7 +186,7 @@ func (h *fullHistory) transact(size int, commit bool) error {
 		return err
 	}
 	h.committed[h.begun] = commit
-	return coordinator.Settle(ctx, id)
+	return owner.Inside(coordinator).Settle(ctx, id)
 }
 
 // fill writes until the disk takes nothing more.

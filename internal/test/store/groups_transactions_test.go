@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -229,7 +230,7 @@ func TestGroups_OffsetsWriteFailed(t *testing.T) {
 	if err := tx.Abort(t.Context()); err != nil {
 		t.Errorf("abort: %v", err)
 	}
-	if err := s.Transactions().Settle(t.Context(), c.id); err != nil {
+	if err := owner.Inside(s.Transactions()).Settle(t.Context(), c.id); err != nil {
 		t.Fatal(err)
 	}
 	wantCommitted(t, s, "g", partition(0), 5)

@@ -360,7 +360,7 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 	"Coordinator.InitProducerID": func(ctx context.Context, b *hungBed) {
 		_, _ = b.store.Transactions().InitProducerID(ctx, "id", txn.InitOptions{Wait: true})
 	},
-	"Coordinator.Missing":       func(ctx context.Context, b *hungBed) { _ = b.store.Transactions().Missing(ctx) },
+	"Coordinator.Missing":       func(ctx context.Context, b *hungBed) { _ = owner.Inside(b.store.Transactions()).Missing(ctx) },
 	"Coordinator.NewProducerID": func(ctx context.Context, b *hungBed) { _, _ = b.store.Transactions().NewProducerID(ctx) },
 	"Coordinator.Prepare": func(ctx context.Context, b *hungBed) {
 		_, _ = b.store.Transactions().Prepare(ctx, "id", b.transactor.ID(), txn.PrepareOptions{Consumed: []oncelog.TopicPartition{b.at}})
@@ -368,7 +368,7 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 	"Coordinator.Resolve": func(ctx context.Context, b *hungBed) {
 		_, _ = b.store.Transactions().Resolve(ctx, "prepared", b.heir.ID(), b.prepared)
 	},
-	"Coordinator.Settle": func(ctx context.Context, b *hungBed) { _ = b.store.Transactions().Settle(ctx, "id") },
+	"Coordinator.Settle": func(ctx context.Context, b *hungBed) { _ = owner.Inside(b.store.Transactions()).Settle(ctx, "id") },
 	"Coordinator.Verify": func(ctx context.Context, b *hungBed) {
 		_ = b.store.Transactions().Verify(ctx, "id", b.transactor.ID(), []oncelog.TopicPartition{b.at})
 	},

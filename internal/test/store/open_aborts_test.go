@@ -13,6 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -64,7 +65,7 @@ func TestOpen_AbortsOnlyOwnTransactions(t *testing.T) {
 			"default":                {oncelog.Options{}, kept, []string{"plain"}},
 			"manual":                 {oncelog.Options{Manual: true}, kept, []string{"plain"}},
 			"read-only":              {oncelog.Options{ReadOnly: true}, slices.Concat(own, kept), nil},
-			"read-only transactions": {oncelog.Options{Transactions: txn.Options{ReadOnly: true, CompleteDecided: true}}, slices.Concat(own, kept), nil},
+			"read-only transactions": {oncelog.Options{Transactions: onlyCompleting()}, slices.Concat(own, kept), nil},
 		} {
 			var logged strings.Builder
 			c.options.FS = disk.CrashClone(oncelog.CrashOptions{})
@@ -158,4 +159,11 @@ func TestOpen_AbortsOnFullDisk(t *testing.T) {
 			wantValues(t, s, "plain")
 		})
 	}
+}
+
+// onlyCompleting returns the options of a coordinator that completes decided transactions, and changes nothing else.
+func onlyCompleting() txn.Options {
+	o := txn.Options{ReadOnly: true}
+	owner.Inside(&o).Host().CompleteDecided = true
+	return o
 }

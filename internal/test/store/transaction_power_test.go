@@ -264,7 +264,7 @@ func TestPowerLoss_PreparedForAnother(t *testing.T) {
 		p := m.producer(0)
 		m.sync(stateTopic)
 		m.begin(p, "never committed")
-		m.o.Durability, m.o.Transactions = 0, oncelog.TransactionOptions{ReadOnly: true, CompleteDecided: true}
+		m.o.Durability, m.o.Transactions = 0, onlyCompleting()
 		m = m.losePower("b")
 		if open := must(owner.Inside(m.Store).Log(oncelog.TopicPartition{Topic: "b"})).Ongoing(); len(open) > 0 {
 			t.Errorf("ongoing are %+v", open)

@@ -66,7 +66,7 @@ func TestTransactions_OfTwoDirectories(t *testing.T) {
 			"describe": func() error { _, err := c.Describe(t.Context(), "stopped-4"); return err }(),
 			"abort":    c.Abort(t.Context(), "stopped-4"),
 			"hanging":  func() error { _, err := c.Hanging(t.Context(), 1); return err }(),
-			"missing":  c.Missing(t.Context()),
+			"missing":  owner.Inside(c).Missing(t.Context()),
 		} {
 			e, ok := errors.AsType[*oncelog.StateError](err)
 			if !ok || !errors.Is(err, oncelog.ErrStateUnavailable) || e.Topic != "__transaction_state" || oncelog.ClassOf(err) != oncelog.ClassFatal {
@@ -264,7 +264,7 @@ func TestTransactions_BeginInDirectoryOfKafka(t *testing.T) {
 	}
 	meta := "../../../testdata/kafka-4.1.2/plain/meta" // shows that the cluster has none
 	withStore(t, dir, oncelog.Options{ReadOnly: true, MetadataDir: meta}, func(s *oncelog.Store) {
-		if err := s.Transactions().Missing(t.Context()); err != nil {
+		if err := owner.Inside(s.Transactions()).Missing(t.Context()); err != nil {
 			t.Errorf("with the metadata of the cluster: %v", err)
 		}
 		if groups, err := s.Groups().List(t.Context()); err != nil || len(groups) > 0 {
