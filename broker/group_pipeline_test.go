@@ -13,6 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
@@ -55,8 +56,8 @@ func TestGroup_WithRunningPipeline(t *testing.T) {
 	if slices.ContainsFunc(described.Members, func(m kmsg.DescribeGroupsResponseGroupMember) bool { return m.ClientHost == "" }) {
 		t.Errorf("a member of %+v has no host, so Kafka's tool prints a column less", described.Members)
 	}
-	if status := b.Groups(); len(status) != 1 || status[0].Members != 1 || len(b.Members("billing")) != 1 || len(b.Assigned("billing")) != 2 {
-		t.Errorf("the status is %+v, with the members %+v", status, b.Members("billing"))
+	if status := owner.Inside(b).Groups(); len(status) != 1 || status[0].Members != 1 || len(owner.Inside(b).Members("billing")) != 1 || len(owner.Inside(b).Assigned("billing")) != 2 {
+		t.Errorf("the status is %+v, with the members %+v", status, owner.Inside(b).Members("billing"))
 	}
 
 	producer := p.newProducer("stranger")

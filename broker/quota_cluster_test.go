@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 )
 
 // TestQuota_Cluster: quotas that are set through a follower apply on all nodes, to forwarded requests and to fetches
@@ -37,7 +38,7 @@ func TestQuota_Cluster(t *testing.T) {
 		roundTripAs[kmsg.Response](p, id, newTopic(7, id, 1))
 		refused := roundTripAs[*kmsg.CreateTopicsResponse](p, id, newTopic(7, id+"-more", 1))
 		c.that(hasCode(refused, errorcode.ThrottlingQuotaExceeded) && refused.ThrottleMillis > 0, "a forwarded request gets %+v", refused)
-		c.that(len(k.running[leader].Throttled()) > 0, "the leader reports no throttled client")
+		c.that(len(owner.Inside(k.running[leader]).Throttled()) > 0, "the leader reports no throttled client")
 
 		p, fetch := newPipeline(t, near), fetchOrders(1, time.Second)
 		fetch.Rack = near.options.Rack

@@ -18,6 +18,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 )
 
 // These tests set quotas so low that a throttle time outlasts the test. A change of the quotas then ends it.
@@ -110,7 +111,7 @@ func TestQuota_Produce(t *testing.T) {
 		if resp.ThrottleMillis != 0 || resp.Topics[0].Partitions[0].BaseOffset != 1 {
 			t.Errorf("%+v: another client gets %+v", c, resp)
 		}
-		list, total := b.Throttled(), b.Metrics().Quotas[0]
+		list, total := owner.Inside(b).Throttled(), b.Metrics().Quotas[0]
 		if len(list) != 1 || list[0].ClientID != "greedy" || list[0].User != "" || list[0].Quota != "producer_byte_rate" ||
 			list[0].Limit != float64(c.size/300) || !list[0].Until.After(time.Now()) || total != (QuotaMetrics{"producer_byte_rate", 1, list[0].Duration}) {
 			t.Errorf("%+v: the broker reports %+v and %+v", c, list, total)
@@ -148,7 +149,7 @@ func TestQuota_NoEscape(t *testing.T) {
 		if took, least := time.Since(began), (requests-2)*size*time.Second/rate; took < least {
 			t.Errorf("reconnects %v: the requests took %v, and the quota needs %v", reconnects, took, least)
 		}
-		if list := b.Throttled(); len(list) != 1 || list[0].User != "ANONYMOUS" || list[0].ClientID != "" {
+		if list := owner.Inside(b).Throttled(); len(list) != 1 || list[0].User != "ANONYMOUS" || list[0].ClientID != "" {
 			t.Errorf("reconnects %v: the broker reports %+v", reconnects, list)
 		}
 	}
@@ -317,7 +318,7 @@ func TestQuota_Connections(t *testing.T) {
 			t.Fatalf("%d connections were served in %v", served, time.Since(began))
 		}
 	}
-	list := b.Throttled()
+	list := owner.Inside(b).Throttled()
 	if served < 2 || len(list) != 1 || list[0].IP != "127.0.0.1" || list[0].Count != 1 || time.Now().Before(list[0].Until) {
 		t.Errorf("%d connections were served, and the broker reports %+v", served, list)
 	}
@@ -353,7 +354,7 @@ func TestQuota_Client(t *testing.T) {
 	for len(keys) < len(records) && ctx.Err() == nil {
 		c.PollFetches(ctx).EachRecord(func(r *kgo.Record) { keys = append(keys, r.Key...) })
 	}
-	list := b.Throttled()
+	list := owner.Inside(b).Throttled()
 	if !slices.Equal(keys, []byte{0, 1, 2, 3, 4, 5, 6, 7}) || len(list) == 0 || list[0].User != "hr" {
 		t.Errorf("got the records %v, and the broker reports %+v", keys, list)
 	}

@@ -67,7 +67,7 @@ func TestShareGroup_Administration(t *testing.T) {
 		t.Errorf("the group is %+v", g)
 	}
 	list := roundTrip[*kmsg.ListGroupsResponse](p, &kmsg.ListGroupsRequest{Version: 5, TypesFilter: []string{"Share"}}).Groups
-	if len(list) != 1 || list[0].ProtocolType != "share" || list[0].GroupState != "Stable" || !b.Groups()[0].Share {
+	if len(list) != 1 || list[0].ProtocolType != "share" || list[0].GroupState != "Stable" || !owner.Inside(b).Groups()[0].Share {
 		t.Errorf("the share groups are %+v", list)
 	}
 	records, err := owner.Inside(b.Store().Groups()).Records(t.Context(), "queue")

@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/membership"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/brokerstatus"
 )
 
 // describe describes a group. One that has only offsets is an empty classic group.
@@ -91,30 +92,22 @@ func (c *Coordinator) List(ctx context.Context) (list []kmsg.ListGroupsResponseG
 		func(a, b kmsg.ListGroupsResponseGroup) int { return strings.Compare(a.Group, b.Group) }), err
 }
 
-// Status describes a group that has members.
-type Status struct {
-	Name     string
-	State    string
-	Consumer bool // it uses the protocol of KIP-848
-	Members  int
-	Share    bool
-}
-
 // Active returns the groups that have members, by name.
-func (c *Coordinator) Active() (all []Status) {
+func (c *Coordinator) Active() (all []brokerstatus.Group) {
 	pipelines := owner.Inside(c.store).PipelineGroups()
 	for _, name := range pipelines {
-		all = append(all, Status{Name: name, State: string(membership.Stable), Members: 1})
+		all = append(all, brokerstatus.Group{Name: name, State: string(membership.Stable), Members: 1})
 	}
 	for _, name := range c.names() {
 		g := c.enter(name)
 		if g.machine != nil && g.machine.Summary().Members > 0 && !slices.Contains(pipelines, name) {
 			state, consumer := g.machine.State()
-			all = append(all, Status{name, string(state), consumer, g.machine.Summary().Members, g.machine.IsShare()})
+			all = append(all, brokerstatus.Group{Name: name, State: string(state), Consumer: consumer,
+				Members: g.machine.Summary().Members, Share: g.machine.IsShare()})
 		}
 		c.unlock(g)
 	}
-	slices.SortFunc(all, func(a, b Status) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(all, func(a, b brokerstatus.Group) int { return strings.Compare(a.Name, b.Name) })
 	return all
 }
 
@@ -132,18 +125,10 @@ func (c *Coordinator) Assigned(group string) []oncelog.TopicPartition {
 	return namePartitions(g.machine.Assigned(topics), topics)
 }
 
-// Member describes a member of a group.
-type Member struct {
-	ID, InstanceID string
-	ClientID, Host string
-	Assigned       []oncelog.TopicPartition
-	AssignedKnown  bool
-}
-
 // Members returns the members of a group, by id.
-func (c *Coordinator) Members(group string) (all []Member) {
+func (c *Coordinator) Members(group string) (all []brokerstatus.Member) {
 	if m, found := c.pipelineMember(group); found {
-		return []Member{m}
+		return []brokerstatus.Member{m}
 	}
 	topics := c.topics.now().topics
 	g := c.enter(group)
@@ -153,7 +138,8 @@ func (c *Coordinator) Members(group string) (all []Member) {
 	}
 	for _, m := range g.machine.Describe(&c.config).Members {
 		own, known := g.machine.AssignedTo(m.ID, topics)
-		all = append(all, Member{m.ID, m.Instance, m.ClientID, m.ClientHost, namePartitions(own, topics), known})
+		all = append(all, brokerstatus.Member{ID: m.ID, InstanceID: m.Instance, ClientID: m.ClientID, Host: m.ClientHost,
+			Assigned: namePartitions(own, topics), AssignedKnown: known})
 	}
 	return all
 }

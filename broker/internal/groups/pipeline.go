@@ -8,6 +8,7 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/membership"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/brokerstatus"
 )
 
 // A pipeline that runs on the broker's store never joins its group, and commits only the offsets that have moved. So
@@ -54,12 +55,12 @@ func (c *Coordinator) checkPipeline(group string, e membership.Event) error {
 }
 
 // pipelineMember returns the member that stands for a group's running pipeline, or false if it has none.
-func (c *Coordinator) pipelineMember(group string) (Member, bool) {
+func (c *Coordinator) pipelineMember(group string) (brokerstatus.Member, bool) {
 	inputs := c.pipelineInputs(group)
 	if inputs == nil {
-		return Member{}, false
+		return brokerstatus.Member{}, false
 	}
-	m := Member{ID: pipelineName, ClientID: pipelineName, Host: pipelineHost, AssignedKnown: true}
+	m := brokerstatus.Member{ID: pipelineName, ClientID: pipelineName, Host: pipelineHost, AssignedKnown: true}
 	for _, name := range inputs {
 		t, _ := c.store.Topic(name) // A deleted input has no partitions, and ends the pipeline.
 		for _, index := range t.Partitions {
@@ -70,7 +71,7 @@ func (c *Coordinator) pipelineMember(group string) (Member, bool) {
 }
 
 // describePipeline describes a group that has the given pipeline, in the encoding of Kafka's consumers.
-func describePipeline(m Member) membership.Description {
+func describePipeline(m brokerstatus.Member) membership.Description {
 	var subscription kmsg.ConsumerMemberMetadata
 	var assignment kmsg.ConsumerMemberAssignment
 	for i, tp := range m.Assigned {

@@ -23,7 +23,7 @@ var layers = []layer{
 	{"Services of a store", []string{"internal/tier", "internal/share", "internal/timers", "internal/fsck", "txn"}},
 	{"Library", []string{"", "txn/sqltx", "txn/examples"}},
 	{"Cluster", []string{"internal/cluster", "cluster"}},
-	{"Broker", []string{"broker"}},
+	{"Broker", []string{"internal/brokerstatus", "broker"}},
 	{"Benchmarks", []string{"internal/measure", "bench"}},
 	{"Command", []string{"cmd"}},
 	{"Tests", []string{"internal/test"}},

@@ -9,13 +9,15 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/brokerstatus"
 	"github.com/oncelog/oncelog/internal/store/grouplag"
 	"github.com/oncelog/oncelog/log"
 )
 
 // groupState describes a consumer group.
 type groupState struct {
-	broker.GroupStatus
+	brokerstatus.Group
 	lagSum
 	ByTopic map[string]topicLag
 }
@@ -66,19 +68,19 @@ type topicLag struct {
 const groupsMax = 10_000
 
 // listGroups returns the groups, first those with members. After an error, some may be missing.
-func (s *surveyor) listGroups(ctx context.Context, b *broker.Broker) ([]broker.GroupStatus, error) {
-	live := b.Groups()
+func (s *surveyor) listGroups(ctx context.Context, b *broker.Broker) ([]brokerstatus.Group, error) {
+	live := owner.Inside(b).Groups()
 	stored, err := s.store.Groups().List(ctx)
 	all := live
 	for _, g := range stored {
 		if _, found := slices.BinarySearchFunc(live, g.Name, compareName); !found {
-			all = append(all, broker.GroupStatus{Name: g.Name, Share: g.Kind == oncelog.GroupShare})
+			all = append(all, brokerstatus.Group{Name: g.Name, Share: g.Kind == oncelog.GroupShare})
 		}
 	}
 	return all, err
 }
 
-func compareName(g broker.GroupStatus, name string) int { return strings.Compare(g.Name, name) }
+func compareName(g brokerstatus.Group, name string) int { return strings.Compare(g.Name, name) }
 
 func (s *surveyor) addGroups(ctx context.Context, b *broker.Broker) {
 	all, err := s.listGroups(ctx, b)
@@ -104,7 +106,7 @@ func (s *surveyor) addGroups(ctx context.Context, b *broker.Broker) {
 
 // measureLags returns the lag of a group in each partition in which it has an offset or an assignment. It returns
 // oncelog.ErrUnknownGroup if the group has no members, and the store does not know it.
-func (s *surveyor) measureLags(ctx context.Context, b *broker.Broker, g broker.GroupStatus) ([]partitionLag, error) {
+func (s *surveyor) measureLags(ctx context.Context, b *broker.Broker, g brokerstatus.Group) ([]partitionLag, error) {
 	if g.Share {
 		return s.measureBacklog(ctx, g.Name)
 	}
@@ -123,7 +125,7 @@ func (s *surveyor) measureLags(ctx context.Context, b *broker.Broker, g broker.G
 		add(partitionLag{Partition: c.Partition, Offset: c.Offset, CommitMs: c.CommitMs})
 	}
 	if g.Members > 0 { // a member that is stuck at its first record has committed nothing
-		for _, tp := range b.Assigned(g.Name) {
+		for _, tp := range owner.Inside(b).Assigned(g.Name) {
 			add(partitionLag{Partition: tp, Offset: grouplag.NoOffset})
 		}
 	}
@@ -152,8 +154,8 @@ func (s *surveyor) measureLag(l *partitionLag) bool {
 }
 
 // sumLags returns the state of a group that has these lags.
-func (s *surveyor) sumLags(status broker.GroupStatus, lags []partitionLag) groupState {
-	g := groupState{GroupStatus: status, ByTopic: map[string]topicLag{}}
+func (s *surveyor) sumLags(status brokerstatus.Group, lags []partitionLag) groupState {
+	g := groupState{Group: status, ByTopic: map[string]topicLag{}}
 	g.Unassessed = s.Follows() && len(lags) == 0 && !status.Share
 	for _, l := range lags {
 		t := g.ByTopic[l.Partition.Topic]

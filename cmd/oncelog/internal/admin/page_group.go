@@ -13,7 +13,9 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/text"
+	"github.com/oncelog/oncelog/internal/brokerstatus"
 	"github.com/oncelog/oncelog/internal/store/grouplag"
 )
 
@@ -28,7 +30,7 @@ type groupView struct {
 
 // memberRow is a member of a group, with its lag in the partitions that it has.
 type memberRow struct {
-	broker.GroupMember
+	brokerstatus.Member
 	lagSum
 }
 
@@ -68,7 +70,7 @@ func (s *serving) groupPage(w http.ResponseWriter, r *http.Request) {
 	}
 	v.Title, v.Group = "Group "+nameText(status.Name), surveyor.sumLags(status, lags)
 	v.Plot = s.trends.lagPlot(v.At, &v.Group)
-	members, partitions := joinMembers(s.broker.Members(status.Name), lags)
+	members, partitions := joinMembers(owner.Inside(s.broker).Members(status.Name), lags)
 	v.Members = newTable(&v.frame, "members", members, rowsFirst)
 	v.Partitions = newTable(&v.frame, "partitions", partitions, partitionsFirst)
 	if status.Share {
@@ -80,21 +82,21 @@ func (s *serving) groupPage(w http.ResponseWriter, r *http.Request) {
 
 // findGroup returns the group with a digest, or with a name if the digest is "". Errors: oncelog.ErrUnknownGroup, and
 // the error that kept groups from being listed.
-func (s *surveyor) findGroup(ctx context.Context, b *broker.Broker, name, digest string) (broker.GroupStatus, error) {
+func (s *surveyor) findGroup(ctx context.Context, b *broker.Broker, name, digest string) (brokerstatus.Group, error) {
 	all, err := s.listGroups(ctx, b)
 	for _, g := range all {
 		if digest == "" && g.Name == name || digest != "" && digestOf(g.Name) == digest {
 			return g, nil
 		}
 	}
-	return broker.GroupStatus{}, cmp.Or(err, oncelog.ErrUnknownGroup)
+	return brokerstatus.Group{}, cmp.Or(err, oncelog.ErrUnknownGroup)
 }
 
 // joinMembers returns the members with their lag and the partitions with their member, the furthest behind first.
-func joinMembers(all []broker.GroupMember, lags []partitionLag) (members []*memberRow, partitions []lagRow) {
+func joinMembers(all []brokerstatus.Member, lags []partitionLag) (members []*memberRow, partitions []lagRow) {
 	owners := map[oncelog.TopicPartition]*memberRow{}
 	for _, m := range all {
-		row := &memberRow{GroupMember: m}
+		row := &memberRow{Member: m}
 		members = append(members, row)
 		for _, tp := range m.Assigned {
 			owners[tp] = row

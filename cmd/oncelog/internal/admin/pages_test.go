@@ -21,6 +21,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/cluster"
+	"github.com/oncelog/oncelog/internal/brokerstatus"
 )
 
 var (
@@ -261,7 +262,7 @@ func TestPage_UnknownIsNotZero(t *testing.T) {
 		Topics: []topicState{{Name: "a", Partitions: 1, Unreadable: 1},
 			{Name: "b", Partitions: 2, Unreadable: 1, Bytes: 70, Offsets: 1}},
 		Holders: []*holder{{Held: []heldPartition{{Offsets: 1}}}}}}
-	s.Groups = []groupState{s.sumLags(broker.GroupStatus{Name: "new"}, nil)}
+	s.Groups = []groupState{s.sumLags(brokerstatus.Group{Name: "new"}, nil)}
 	page := frontOf(s.survey)
 	wantRows(t, page, "nodes", "1 (this one)|*|*|waiting for a leader|unknown|unknown|now|*",
 		"2|*|*|not responding|at least 3|0 B|* ago|*")

@@ -5,10 +5,11 @@ import (
 
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/brokerstatus"
 )
 
 // throttling adds the metrics of quotas. The broker bounds the number of throttled clients that it reports.
-func (e exposition) throttling(m *broker.Metrics, clients []broker.ThrottledClient) {
+func (e exposition) throttling(m *broker.Metrics, clients []brokerstatus.ThrottledClient) {
 	e.number("oncelog_connections_throttled", gauge, "Connections that wait because of a quota.",
 		float64(m.ConnectionsThrottled))
 	count := e.family("oncelog_throttled_total", counter, "Requests and new connections that a quota has throttled.",
@@ -40,7 +41,7 @@ func (e exposition) throttling(m *broker.Metrics, clients []broker.ThrottledClie
 }
 
 // throttledRow describes the clients that share one quota.
-type throttledRow struct{ broker.ThrottledClient }
+type throttledRow struct{ brokerstatus.ThrottledClient }
 
 func (v *frontView) ShownThrottled() table[throttledRow] {
 	rows := make([]throttledRow, len(v.Throttled))

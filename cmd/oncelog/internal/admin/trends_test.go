@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/internal/brokerstatus"
 )
 
 func valuesOf(c curve) string {
@@ -19,7 +20,7 @@ func valuesOf(c curve) string {
 }
 
 func groupWithLag(name string, lag lagSum) groupState {
-	return groupState{GroupStatus: broker.GroupStatus{Name: name}, lagSum: lag}
+	return groupState{Group: brokerstatus.Group{Name: name}, lagSum: lag}
 }
 
 // TestTrends_Gaps: a value that is not known leaves a gap, and so does a counter that begins anew.
