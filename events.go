@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Event reports something that can be of interest to an operator or the embedding program; see

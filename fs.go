@@ -5,13 +5,13 @@ import (
 	"io/fs"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // FS is a file system for Options.FS. Its methods are Open, OpenFile, Remove, Rename, Mkdir,
 // ReadDir and Stat, as in package os, and SyncDir, Lock and Place. "go doc
-// github.com/oncelog/oncelog/log/storage.FS" describes what each must do.
+// github.com/oncelog/oncelog/internal/storage.FS" describes what each must do.
 //
 // To write one, use package os, or wrap another FS and its files. That costs some speed, because
 // reads then copy their bytes and backups copy their files, but it keeps the protections.

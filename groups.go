@@ -11,10 +11,10 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/offsets"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 	"github.com/oncelog/oncelog/txn"
 )
 

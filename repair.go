@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/fsck"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
@@ -21,7 +22,6 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/bucket"
-	"github.com/oncelog/oncelog/log/storage"
 	"github.com/oncelog/oncelog/txn"
 )
 

@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/quorum"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/tier"
@@ -23,7 +24,6 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/bucket"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // TierOptions configure tiered storage: the sealed segments of topics with TopicConfig.Tiered, and

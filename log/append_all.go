@@ -6,12 +6,11 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/log/internal/frontier"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Submission is one batch of Store.AppendAll, together with its result.
 type Submission struct {
-	Partition storage.TopicPartition
+	Partition TopicPartition
 	Batch     batch.Batch
 
 	// Appended and Err are the results of the append. AppendAll sets them.

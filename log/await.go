@@ -6,8 +6,8 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/log/internal/frontier"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Wait waits until the frontier f has reached offset. To wait for the record at offset n, wait for

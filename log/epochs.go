@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // EpochEnd is the result of Log.EpochEnd. Epoch is the greatest known leader epoch that is not above the
@@ -54,7 +53,7 @@ func (in inside) NextEpoch() int32 { return in.Of.epochs.Next() }
 
 // Epochs returns the known leader epochs and their first offsets, oldest first. The slice belongs to the
 // caller.
-func (l *Log) Epochs() []storage.EpochEntry { return slices.Clone(l.epochs.Shown(l.front.LogEnd())) }
+func (l *Log) Epochs() []EpochEntry { return slices.Clone(l.epochs.Shown(l.front.LogEnd())) }
 
 // BeginEpoch begins a leader epoch at the log end, and returns when that is durable. All later batches get this
 // epoch. Beginning the current epoch again changes nothing, and an older epoch gets ErrStaleLeaderEpoch. After

@@ -5,14 +5,14 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/eventlog"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // Event reports something that an operator or the program may want to know. The fields that do not apply to its
 // kind are zero. A store passes it on as an oncelog.Event, which has more fields.
 type Event struct {
 	Kind      EventKind
-	Partition storage.TopicPartition
+	Partition TopicPartition
 	File      string
 	// From and To are the offsets that the event concerns, without To. They are equal if only the first offset
 	// is known.

@@ -12,8 +12,8 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/log/internal/frontier"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // These types have the operations that only this module may call. owner.Inside returns them.

@@ -13,8 +13,8 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/quorum"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Options configure a log when it is opened. The zero value is right for Open. Most programs set only Config, and
@@ -35,13 +35,13 @@ type Options struct {
 	// after the event.
 	Events func(Event)
 	// FS is the file system, such as an oncelog.MemFS in a test. The default is that of the machine.
-	FS storage.FS
+	FS FS
 
 	// Dir is the directory of the log. Open sets it.
 	Dir string
 	// Partition names the log in events and errors. By default, Open takes it from a directory name such as
 	// "orders-0", and errors name the directory.
-	Partition storage.TopicPartition
+	Partition TopicPartition
 	// ReadAround opens a log that is damaged below its recovery point, so that the undamaged
 	// part can be read. Log.Damage returns the damage. It requires ReadOnly, because a damaged
 	// log takes no appends.

@@ -12,9 +12,9 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // portionBed is a log whose journal flushes only when a caller waits.

@@ -8,19 +8,18 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Producers returns the state of every producer that the log remembers, in no particular order. Appends wait
 // meanwhile, so it is meant for tools.
-func (l *Log) Producers() []storage.ProducerInfo {
+func (l *Log) Producers() []ProducerInfo {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	return slices.Collect(l.table.All())
 }
 
 // Producer returns the state of the producer with this id. It returns false if the log does not know the id.
-func (l *Log) Producer(id int64) (storage.ProducerInfo, bool) {
+func (l *Log) Producer(id int64) (ProducerInfo, bool) {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	return l.table.Info(id)
@@ -28,7 +27,7 @@ func (l *Log) Producer(id int64) (storage.ProducerInfo, bool) {
 
 // Ongoing returns the ongoing transactions, ordered by their first offsets. Appends wait meanwhile, which can
 // take milliseconds if there are very many.
-func (l *Log) Ongoing() []storage.OngoingTxn {
+func (l *Log) Ongoing() []OngoingTxn {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	return slices.Collect(l.table.Ongoing())
@@ -37,7 +36,7 @@ func (l *Log) Ongoing() []storage.OngoingTxn {
 // FirstOngoing returns the ongoing transaction with the lowest first offset, which limits the
 // last stable offset, or false if there is none. Its cost does not depend on the number of
 // transactions.
-func (in inside) FirstOngoing() (first storage.OngoingTxn, open bool) {
+func (in inside) FirstOngoing() (first OngoingTxn, open bool) {
 	in.Of.appendMu.Lock()
 	defer in.Of.appendMu.Unlock()
 	for t := range in.Of.table.Ongoing() {
@@ -53,7 +52,7 @@ func (in inside) FirstOngoing() (first storage.OngoingTxn, open bool) {
 //
 // needed is false if the transaction is already ongoing in this log. Set tv2 for a producer that uses version 2
 // of Kafka's transaction protocol.
-func (l *Log) Guard(p batch.Producer, baseSequence int32, tv2 bool) (g storage.Guard, needed bool, err error) {
+func (l *Log) Guard(p batch.Producer, baseSequence int32, tv2 bool) (g Guard, needed bool, err error) {
 	if err := l.writable(); err != nil {
 		return 0, false, err
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/log/internal/epochs"
 	"github.com/oncelog/oncelog/log/internal/frontier"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // readSide is the part of a log that readers use. It has neither the locks nor the state of the writer, so a method
@@ -42,7 +41,7 @@ type readSide struct {
 }
 
 // Partition returns the partition of this log.
-func (l *readSide) Partition() storage.TopicPartition { return l.o.Partition }
+func (l *readSide) Partition() TopicPartition { return l.o.Partition }
 
 // Config returns the current configuration.
 func (l *readSide) Config() Config { return *l.config.Load() }

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/partition/segment"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // removal removes the oldest segments of a log. Its user must hold maintainMu.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/partition/logscan/repair"
 	"github.com/oncelog/oncelog/internal/partition/segment"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // RepairKind is the kind of a RepairStep.

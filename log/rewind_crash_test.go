@@ -10,10 +10,10 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // walModel is a naive write-ahead log.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/owner"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // TestStalled checks the reason and start that are reported for each kind of wait.

@@ -16,7 +16,6 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // standalone does for a log without a store what the store would do: it keeps other writers out of the directory,
@@ -41,7 +40,7 @@ type standalone struct {
 }
 
 // Record implements loghost.Checkpoints.
-func (s *standalone) Record(_ context.Context, _ storage.TopicPartition, p Points) error {
+func (s *standalone) Record(_ context.Context, _ TopicPartition, p Points) error {
 	return s.write(p, false)
 }
 

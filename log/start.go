@@ -13,7 +13,6 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/internal/frontier"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // This file raises log starts. Recording one rewrites files that list all partitions of the store, so
@@ -29,7 +28,7 @@ import (
 
 // sharedCheckpoints are Checkpoints that can record the points of many logs with one write.
 type sharedCheckpoints interface {
-	Set(storage.TopicPartition, Points)
+	Set(TopicPartition, Points)
 	Write(ctx context.Context, marks bool) error
 }
 

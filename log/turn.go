@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/log/internal/appendlock"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // This file connects a log to its append lock. Package appendlock has the rules of who waits, who overtakes and who

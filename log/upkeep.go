@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/work"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // upkeep does the periodic work of a log from Open, which a store does for its partitions. It has a goroutine.

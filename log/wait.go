@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/log/internal/frontier"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // condition says what ends a sleep in Log.until. In addition, every sleep ends when the log is closed, is

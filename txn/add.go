@@ -9,7 +9,6 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // AddPartitions adds partitions to a producer's transaction, and begins the transaction if none is
@@ -22,7 +21,7 @@ import (
 // *UnknownPartitionsError. If a partition is unavailable, the error is ErrUnavailable, which wraps the
 // partition's own error. The other errors are ErrInvalidRequest, ErrInvalidIDMapping,
 // ErrProducerFenced, ErrConcurrent, ErrTooManyPartitions and ErrClosed.
-func (c *Coordinator) AddPartitions(ctx context.Context, id string, p batch.Producer, partitions []storage.TopicPartition) error {
+func (c *Coordinator) AddPartitions(ctx context.Context, id string, p batch.Producer, partitions []log.TopicPartition) error {
 	return c.add(ctx, id, p, partitions, false)
 }
 
@@ -30,7 +29,7 @@ func (c *Coordinator) AddPartitions(ctx context.Context, id string, p batch.Prod
 // without adding partitions first, and its epoch rises with every transaction. Store.Append calls
 // Enlist for a transaction's first batch in each partition. Without a store, call it between
 // [log.Log.Guard] and [log.Log.Append], if the guard is needed.
-func (c *Coordinator) Enlist(ctx context.Context, id string, p batch.Producer, partitions []storage.TopicPartition) error {
+func (c *Coordinator) Enlist(ctx context.Context, id string, p batch.Producer, partitions []log.TopicPartition) error {
 	return c.add(ctx, id, p, partitions, true)
 }
 
@@ -44,21 +43,21 @@ func (c *Coordinator) AddOffsets(ctx context.Context, id string, p batch.Produce
 			return fmt.Errorf("%w: create the offsets topic: %w", ErrUnavailable, err)
 		}
 	}
-	return c.add(ctx, id, p, []storage.TopicPartition{tp}, false)
+	return c.add(ctx, id, p, []log.TopicPartition{tp}, false)
 }
 
 // OffsetsPartition returns the partition of __consumer_offsets that stores the committed offsets of a group.
-func (c *Coordinator) OffsetsPartition(group string) storage.TopicPartition {
-	return storage.TopicPartition{Topic: topic.ConsumerOffsets, Index: int32(PartitionOf(group, c.p.OffsetsPartitions()))}
+func (c *Coordinator) OffsetsPartition(group string) log.TopicPartition {
+	return log.TopicPartition{Topic: topic.ConsumerOffsets, Index: int32(PartitionOf(group, c.p.OffsetsPartitions()))}
 }
 
 // Enlist is Coordinator.Enlist for partitions whose logs the caller has. w is called after a timeout, unless it is nil.
-func (h *handle) Enlist(ctx context.Context, p batch.Producer, partitions []storage.TopicPartition, logs []*log.Log, w watcher) error {
+func (h *handle) Enlist(ctx context.Context, p batch.Producer, partitions []log.TopicPartition, logs []*log.Log, w watcher) error {
 	return h.add(ctx, p, &partitionList{partitions, logs}, true, w)
 }
 
 // add adds partitions that must still be looked up.
-func (c *Coordinator) add(ctx context.Context, id string, p batch.Producer, partitions []storage.TopicPartition, tv2 bool) error {
+func (c *Coordinator) add(ctx context.Context, id string, p batch.Producer, partitions []log.TopicPartition, tv2 bool) error {
 	list := newPartitionList()
 	defer list.release()
 	list.names = append(list.names, partitions...)
@@ -144,7 +143,7 @@ func (c *Coordinator) findAll(list *partitionList) error {
 	if c.servesAll(list) {
 		return nil
 	}
-	var absent []storage.TopicPartition
+	var absent []log.TopicPartition
 	for i, tp := range list.names {
 		switch l, err := c.logAt(list, i); {
 		case err == nil:
@@ -167,13 +166,13 @@ func (c *Coordinator) findAll(list *partitionList) error {
 //
 // The other errors are ErrInvalidIDMapping, ErrProducerFenced, ErrConcurrent, ErrUnavailable and
 // ErrClosed.
-func (c *Coordinator) Verify(ctx context.Context, id string, p batch.Producer, partitions []storage.TopicPartition) error {
+func (c *Coordinator) Verify(ctx context.Context, id string, p batch.Producer, partitions []log.TopicPartition) error {
 	h := c.resolve(id)
 	return h.Verify(ctx, p, partitions)
 }
 
 // Verify is Coordinator.Verify.
-func (h *handle) Verify(ctx context.Context, p batch.Producer, partitions []storage.TopicPartition) error {
+func (h *handle) Verify(ctx context.Context, p batch.Producer, partitions []log.TopicPartition) error {
 	if err := h.usable(ctx); err != nil {
 		return err
 	}

@@ -16,9 +16,9 @@ import (
 )
 
 var (
-	orders   = oncelog.TopicPartition{Topic: "orders"}
-	invoices = oncelog.TopicPartition{Topic: "invoices"}
-	state    = oncelog.TopicPartition{Topic: "__transaction_state"}
+	orders   = log.TopicPartition{Topic: "orders"}
+	invoices = log.TopicPartition{Topic: "invoices"}
+	state    = log.TopicPartition{Topic: "__transaction_state"}
 )
 
 // This example runs transactions over two logs without a store, and loses power during one of them.
@@ -94,15 +94,15 @@ func printCommitted(l *log.Log) {
 
 // broker implements txn.Participants. Its partitions never change, so it needs no lock.
 type broker struct {
-	logs        map[oncelog.TopicPartition]*log.Log
+	logs        map[log.TopicPartition]*log.Log
 	ids         *log.Log // Each offset of this log is a reserved producer id.
 	coordinator *txn.Coordinator
 }
 
 // openBroker opens all logs first, because the coordinator recovers their transactions.
 func openBroker(ctx context.Context, disk oncelog.FS) *broker {
-	b := &broker{logs: map[oncelog.TopicPartition]*log.Log{}}
-	for _, tp := range []oncelog.TopicPartition{orders, invoices, state} {
+	b := &broker{logs: map[log.TopicPartition]*log.Log{}}
+	for _, tp := range []log.TopicPartition{orders, invoices, state} {
 		b.logs[tp] = must(log.Open(tp.String(), log.Options{FS: disk}))
 	}
 	b.ids = must(log.Open("ids", log.Options{FS: disk}))
@@ -121,14 +121,14 @@ func (b *broker) close(ctx context.Context) {
 
 // produce appends a transactional batch. It gets the guard before it calls the coordinator, so that the log
 // refuses the batch if the transaction ends in between.
-func (b *broker) produce(ctx context.Context, id string, tp oncelog.TopicPartition, records batch.Batch) (log.Appended, error) {
+func (b *broker) produce(ctx context.Context, id string, tp log.TopicPartition, records batch.Batch) (log.Appended, error) {
 	l, err := b.Partition(tp)
 	if err != nil {
 		return log.Appended{}, err
 	}
 	guard, first, err := l.Guard(records.Producer(), records.BaseSequence(), true)
 	if err == nil && first {
-		err = b.coordinator.Enlist(ctx, id, records.Producer(), []oncelog.TopicPartition{tp})
+		err = b.coordinator.Enlist(ctx, id, records.Producer(), []log.TopicPartition{tp})
 	}
 	if err != nil {
 		return log.Appended{}, err
@@ -136,7 +136,7 @@ func (b *broker) produce(ctx context.Context, id string, tp oncelog.TopicPartiti
 	return l.Append(ctx, records, log.AppendOptions{Guard: guard})
 }
 
-func (b *broker) Partition(tp oncelog.TopicPartition) (*log.Log, error) {
+func (b *broker) Partition(tp log.TopicPartition) (*log.Log, error) {
 	if l, ok := b.logs[tp]; ok {
 		return l, nil
 	}
@@ -148,12 +148,12 @@ func (b *broker) Create(_ context.Context, name string) error {
 	return fmt.Errorf("this broker has no topic %s", name)
 }
 
-func (b *broker) All() iter.Seq[oncelog.TopicPartition] { return maps.Keys(b.logs) }
+func (b *broker) All() iter.Seq[log.TopicPartition] { return maps.Keys(b.logs) }
 func (b *broker) StatePartitions() int                  { return 1 }
 func (b *broker) OffsetsPartitions() int                { return 1 }
 
 // Barrier syncs the logs, because nothing else orders the writes to separate logs.
-func (b *broker) Barrier(ctx context.Context, set, _ []oncelog.TopicPartition) error {
+func (b *broker) Barrier(ctx context.Context, set, _ []log.TopicPartition) error {
 	for _, tp := range set {
 		if l, ok := b.logs[tp]; ok {
 			if err := l.Sync(ctx); err != nil {

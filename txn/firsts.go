@@ -7,7 +7,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/topic"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/log"
 )
 
 // After a power loss at DurabilityOS, the transaction that is ongoing in a partition can be an
@@ -30,7 +30,7 @@ const firstUnknown = -2
 
 // commits reports whether a decision commits the transaction that its producer has ongoing in
 // one of its partitions.
-func (t *Transaction) commits(tp topic.Partition, open storage.ProducerInfo) bool {
+func (t *Transaction) commits(tp topic.Partition, open log.ProducerInfo) bool {
 	switch {
 	case t.State != PrepareCommit:
 		return false

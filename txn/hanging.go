@@ -8,12 +8,11 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Hanging is an ongoing transaction in a partition that no coordinator will end.
 type Hanging struct {
-	Partition storage.TopicPartition
+	Partition log.TopicPartition
 	Producer  batch.Producer
 	// First is the offset of the transaction's first batch. The last stable offset cannot pass it.
 	First int64
@@ -74,7 +73,7 @@ func (c *Coordinator) producers() map[int64]Transaction {
 
 // owned reports whether a transactional id has the producer id, and whether the
 // coordinator will end its ongoing transaction in a partition.
-func (c *Coordinator) owned(producer int64, tp storage.TopicPartition) (known, ends bool) {
+func (c *Coordinator) owned(producer int64, tp log.TopicPartition) (known, ends bool) {
 	c.each(func(e *entry) {
 		if e.t.Producer.ID == producer {
 			known, ends = true, e.t.ends(tp)
@@ -84,7 +83,7 @@ func (c *Coordinator) owned(producer int64, tp storage.TopicPartition) (known, e
 }
 
 // ends reports whether the coordinator will end the transaction in a partition.
-func (t *Transaction) ends(tp storage.TopicPartition) bool {
+func (t *Transaction) ends(tp log.TopicPartition) bool {
 	return t.has(tp) && (t.State == Ongoing || t.State.decided())
 }
 

@@ -7,7 +7,6 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // MarkerRequest asks WriteMarkers to write the marker of one producer to some partitions.
@@ -15,7 +14,7 @@ type MarkerRequest struct {
 	batch.Marker
 	// TV2 is set if the producer uses version 2 of the transaction protocol; see log.MarkerOptions.
 	TV2        bool
-	Partitions []storage.TopicPartition
+	Partitions []log.TopicPartition
 }
 
 // WriteMarkers writes markers without a decision in the transaction log. It serves Kafka's WriteTxnMarkers
@@ -59,7 +58,7 @@ func (c *Coordinator) WriteMarkers(ctx context.Context, requests []MarkerRequest
 	return answers
 }
 
-func (c *Coordinator) writeMarker(ctx context.Context, tp storage.TopicPartition, r *MarkerRequest) (position, error) {
+func (c *Coordinator) writeMarker(ctx context.Context, tp log.TopicPartition, r *MarkerRequest) (position, error) {
 	if err := c.writable(); err != nil {
 		return position{}, err
 	}
@@ -82,7 +81,7 @@ func (c *Coordinator) writeMarker(ctx context.Context, tp storage.TopicPartition
 
 // admitMarker is called before a marker is appended to l. If the marker would end records of a transaction of this
 // coordinator, admitMarker either refuses it, or records durably that the rest cannot be committed.
-func (c *Coordinator) admitMarker(ctx context.Context, l *log.Log, tp storage.TopicPartition, r *MarkerRequest) error {
+func (c *Coordinator) admitMarker(ctx context.Context, l *log.Log, tp log.TopicPartition, r *MarkerRequest) error {
 	open, known := l.Producer(r.Producer.ID)
 	if !known || open.TxnFirst < 0 || r.isOutdated(&open) {
 		return nil
@@ -112,7 +111,7 @@ func (c *Coordinator) admitMarker(ctx context.Context, l *log.Log, tp storage.To
 }
 
 // isOutdated reports whether a partition refuses the marker, because of the state of its ongoing transaction.
-func (r *MarkerRequest) isOutdated(open *storage.ProducerInfo) bool {
+func (r *MarkerRequest) isOutdated(open *log.ProducerInfo) bool {
 	if r.TV2 && r.Producer.Epoch == open.Producer.Epoch && r.Producer.Epoch != lastEpoch {
 		return true
 	}
@@ -120,7 +119,7 @@ func (r *MarkerRequest) isOutdated(open *storage.ProducerInfo) bool {
 }
 
 // decideMarker decides on a marker of WriteMarkers that ends the records that p has written to a partition.
-func decideMarker(s subject, id string, tp storage.TopicPartition, p batch.Producer, r *MarkerRequest) (decision, error) {
+func decideMarker(s subject, id string, tp log.TopicPartition, p batch.Producer, r *MarkerRequest) (decision, error) {
 	switch {
 	case s.Transaction == nil || s.Producer.ID != p.ID || !s.lists(tp, p.Epoch):
 		return decision{}, nil // It has ended meanwhile.
@@ -146,8 +145,8 @@ func decideMarker(s subject, id string, tp storage.TopicPartition, p batch.Produ
 }
 
 // namesAll reports whether the request has all partitions of a list.
-func (r *MarkerRequest) namesAll(list []storage.TopicPartition) bool {
-	return !slices.ContainsFunc(list, func(tp storage.TopicPartition) bool { return !slices.Contains(r.Partitions, tp) })
+func (r *MarkerRequest) namesAll(list []log.TopicPartition) bool {
+	return !slices.ContainsFunc(list, func(tp log.TopicPartition) bool { return !slices.Contains(r.Partitions, tp) })
 }
 
 // checkWhole returns an error if a decision would commit or prepare a transaction of which a part is aborted.

@@ -10,7 +10,6 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Options configures a coordinator. The zero value is ready to use: a field that is left at zero takes its
@@ -46,7 +45,7 @@ type Options struct {
 	// transaction log, its ids get new producer ids, which fences their producers. If Torn is nil, no partition
 	// has lost records. After a crash, return true for each log with log.DurabilityOS, unless you know that the
 	// machine kept running.
-	Torn func(storage.TopicPartition) bool
+	Torn func(log.TopicPartition) bool
 	// Whole is called by Open when those aborts and new producer ids are durable, unless it is nil. Torn need
 	// not report the same partitions at the next Open.
 	Whole func()
@@ -107,7 +106,7 @@ func (o Options) withDefaults() Options {
 		o.StateRecords = statetopic.RecordsDefault
 	}
 	if o.Torn == nil {
-		o.Torn = func(storage.TopicPartition) bool { return false }
+		o.Torn = func(log.TopicPartition) bool { return false }
 	}
 	if o.Whole == nil {
 		o.Whole = func() {}
@@ -136,12 +135,12 @@ type Participants interface {
 	// Partition returns the open log of a partition. It returns ErrPartitionGone if the topic was deleted or
 	// never created, and ErrPartitionElsewhere if the partition exists but is not here. The coordinator treats
 	// all other errors as temporary.
-	Partition(storage.TopicPartition) (*log.Log, error)
+	Partition(log.TopicPartition) (*log.Log, error)
 	// Create creates all partitions of an internal topic if it does not exist. The coordinator calls it when it
 	// first needs a topic for which Partition returns ErrPartitionGone.
 	Create(ctx context.Context, name string) error
 	// All iterates over the available partitions, including those of the internal topics.
-	All() iter.Seq[storage.TopicPartition]
+	All() iter.Seq[log.TopicPartition]
 	// StatePartitions and OffsetsPartitions return the partition counts of __transaction_state and
 	// __consumer_offsets. The counts must be at least 1, and must not change, even across restarts.
 	StatePartitions() int
@@ -151,7 +150,7 @@ type Participants interface {
 	// in set before the call. If one journal orders all these partitions, Barrier can return at once. With logs
 	// from log.Open, call Sync on each log of set, and skip the partitions that are gone. Barrier must not keep
 	// the slices.
-	Barrier(ctx context.Context, set, next []storage.TopicPartition) error
+	Barrier(ctx context.Context, set, next []log.TopicPartition) error
 	// ReserveIDs durably reserves n consecutive new producer ids, and returns the first. Ids are not negative,
 	// and must never be reserved twice, even after a crash.
 	ReserveIDs(ctx context.Context, n int) (first int64, err error)
@@ -166,7 +165,7 @@ type Event struct {
 	TransactionalID string
 	// Producer is the producer id.
 	Producer  int64
-	Partition storage.TopicPartition
+	Partition log.TopicPartition
 	Err       error
 }
 

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/log"
 )
 
 // waits has the calls that wait for the end of a transaction.
@@ -39,7 +39,7 @@ func (w *waits) end(key int) {
 // Stalled returns the number of calls that have been waiting for the end of a transaction for longer than
 // after. It also returns the longest of these waits, and a partition in which that transaction has no marker
 // yet. The partition is the zero value if the call waits for the transaction log itself.
-func (in inside) Stalled(after time.Duration) (n int, longest time.Duration, unmarked storage.TopicPartition) {
+func (in inside) Stalled(after time.Duration) (n int, longest time.Duration, unmarked log.TopicPartition) {
 	c := in.Of
 	c.waits.mu.Lock()
 	var id string
@@ -54,7 +54,7 @@ func (in inside) Stalled(after time.Duration) (n int, longest time.Duration, unm
 	}
 	c.waits.mu.Unlock()
 	if n == 0 {
-		return 0, 0, storage.TopicPartition{}
+		return 0, 0, log.TopicPartition{}
 	}
 	s := c.shard(id)
 	s.mu.Lock()

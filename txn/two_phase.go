@@ -10,14 +10,13 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // PrepareOptions configures Coordinator.Prepare.
 type PrepareOptions struct {
 	// Consumed has the partitions whose offsets the transaction commits. Prepare makes them durable
 	// too, so that no power loss leaves these offsets beyond the end of their partition.
-	Consumed []storage.TopicPartition
+	Consumed []log.TopicPartition
 }
 
 // Two-phase commit keeps one id on each side. The database decides the outcome of a prepared transaction, by committing
@@ -128,7 +127,7 @@ func (c *Coordinator) Resolve(ctx context.Context, id string, p batch.Producer, 
 // of its prepared transaction. The other errors are ErrInvalidRequest, ErrUnavailable, ErrOutcomeUnknown,
 // log.ErrReadOnly and ErrClosed.
 func (c *Coordinator) Force(ctx context.Context, id string, prepared PreparedID, commit bool) error {
-	var partitions []storage.TopicPartition
+	var partitions []log.TopicPartition
 	d, at, err := c.changeInTurn(ctx, id, func(s subject) (decision, error) {
 		d, err := decideForce(s, prepared, commit, c.now())
 		partitions = slices.Clone(d.target.Partitions)
@@ -146,7 +145,7 @@ func (c *Coordinator) Force(ctx context.Context, id string, prepared PreparedID,
 }
 
 // unavailable reports whether a partition exists and cannot take a marker now.
-func (c *Coordinator) unavailable(tp storage.TopicPartition) bool {
+func (c *Coordinator) unavailable(tp log.TopicPartition) bool {
 	l, err := c.p.Partition(tp)
 	if err != nil {
 		return !errors.Is(err, ErrPartitionGone)
@@ -180,10 +179,10 @@ type confirmer interface {
 // preparer is implemented by Participants that cannot keep a prepared transaction at all times.
 type preparer interface {
 	// MayPrepare returns why no transaction with these partitions may be prepared now, or nil.
-	MayPrepare([]storage.TopicPartition) error
+	MayPrepare([]log.TopicPartition) error
 }
 
-func (c *Coordinator) mayPrepare(partitions []storage.TopicPartition) error {
+func (c *Coordinator) mayPrepare(partitions []log.TopicPartition) error {
 	if p, ok := c.p.(preparer); ok {
 		return p.MayPrepare(partitions)
 	}

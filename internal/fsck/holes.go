@@ -9,9 +9,9 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/logscan/verify"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/salvage"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // This file reports holes, which are empty local batches at offsets whose records only the bucket has. A

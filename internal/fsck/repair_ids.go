@@ -10,9 +10,9 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/logscan/repair"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/store/kraft"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // correctIDs corrects the topic ids of directories that differ in a single bit from the id of

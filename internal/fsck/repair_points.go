@@ -8,8 +8,8 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/tier"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // A repair takes no records from a restore point. Compaction may have removed them for good since, and after an

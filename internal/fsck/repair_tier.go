@@ -14,12 +14,12 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/logscan/repair"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/salvage"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/bucket"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // uploads is what a repair knows of the bucket. It is read before anything changes, and lasts for all rounds.

@@ -16,10 +16,10 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/tier/salvage"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Verifier checks a data directory, or some of its partitions. It writes nothing and takes no lock,

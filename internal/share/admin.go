@@ -9,9 +9,9 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/share/delivery"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/staterecord"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Initialize gives a group state in all partitions of these topics in which it has none. Their start offsets

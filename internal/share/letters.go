@@ -13,12 +13,12 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/share/delivery"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/consumerview"
 	"github.com/oncelog/oncelog/internal/store/staterecord"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // A record is archived together with its dead letter, in three durable steps:

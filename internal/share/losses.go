@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/oncelog/oncelog/internal/partition/topic"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // lossInterval is the shortest time, in ms, between two events of one kind for a group in a topic.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Maintain reports lost records, deletes the state of topics that no longer exist, and trims the partitions of the

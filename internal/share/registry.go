@@ -8,10 +8,10 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/grouprecord"
 	"github.com/oncelog/oncelog/internal/store/offsets"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // A record in __consumer_offsets lists the partitions in which a share group has state. Kafka initializes a

@@ -3,7 +3,7 @@ package share
 import (
 	"context"
 
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // Load reads the state of all share partitions, so that MemoryBytes, Has and HasTopic know them.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/work"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // tendInterval is how often partitions with work are visited. Every call expires locks by itself, so it only

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/crc32c"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/tier/object"
 	"github.com/oncelog/oncelog/log/bucket"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Claim is an object that shows that a history uses the prefix. Its content is the list of its holds.

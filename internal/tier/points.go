@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/log/bucket"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // ErrBehind from Points.Write or Points.Expire makes a store leave its history.

@@ -7,8 +7,8 @@ import (
 	"math"
 	"strings"
 
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/tier/object"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // The keys of the state topic are texts, and its values are JSON. A record without a value deletes its key.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // state is what the records of the state topic say. It does no I/O.

@@ -9,9 +9,9 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // The methods of this file are for the leader. The caller must not run Write and Trim at the same time.

@@ -8,7 +8,7 @@ import (
 	"unsafe"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // The records of TOPIC.pending. Numbers of a fixed size are big-endian, and a varint is signed, as in Kafka's records.

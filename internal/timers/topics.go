@@ -11,9 +11,9 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/share"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // PendingSuffix follows the name of an input in that of its table.

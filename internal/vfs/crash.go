@@ -5,7 +5,7 @@ import (
 	"maps"
 
 	"github.com/oncelog/oncelog/internal/basics/invariant"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // KeepNone and KeepAll are the values of CrashOptions.KeepUnsynced without randomness.

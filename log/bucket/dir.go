@@ -15,14 +15,14 @@ import (
 	"syscall"
 
 	"github.com/oncelog/oncelog/internal/basics/bufpool"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Dir is a Bucket in a directory, usually on another disk or on a network file system. Each object
 // is a file that only its owner can read, because restore points contain password hashes.
 type Dir struct {
-	fs    storage.FS
+	fs    FS
 	root  string
 	calls chan struct{} // has an element for each call that uses the file system
 }
@@ -37,10 +37,13 @@ const (
 	createTries = 8
 )
 
+// FS is a file system, such as an oncelog.MemFS. It is the same type as oncelog.FS.
+type FS = storage.FS
+
 // NewDir returns the bucket in a directory of a file system, or of the machine if fsys is nil. It
 // does not touch the directory. The methods return ErrNoBucket while the directory does not exist, and
 // never create it, because its disk may not be mounted.
-func NewDir(fsys storage.FS, dir string) (*Dir, error) {
+func NewDir(fsys FS, dir string) (*Dir, error) {
 	if fsys == nil {
 		absolute, err := filepath.Abs(dir)
 		if err != nil {

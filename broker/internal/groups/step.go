@@ -7,7 +7,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/membership"
 	"github.com/oncelog/oncelog/internal/basics/owner"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // All methods in this file are called with the mu of the group held.

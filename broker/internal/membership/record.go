@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/grouprecord"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // The records of this package are the state of a group, in the form that its rules work with.

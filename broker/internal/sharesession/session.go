@@ -15,7 +15,7 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/memory"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/share"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // What things take in memory beside their texts, with the entries of maps.

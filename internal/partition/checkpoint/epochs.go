@@ -4,7 +4,7 @@ import (
 	"strconv"
 
 	"github.com/oncelog/oncelog/internal/partition/layout"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // LeaderEpochFile is the name of the file with the leader epochs in the directory of a

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/internal/partition/layout"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // PartitionMetadataFile is the name of the file with the topic id in the directory of a

@@ -13,7 +13,7 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/bandwidth"
 	"github.com/oncelog/oncelog/internal/basics/clock"
 	"github.com/oncelog/oncelog/internal/partition/segment"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // Options configures a Cleaner. Package oncelog describes the fields.

@@ -9,7 +9,7 @@ import (
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/basics/clock"
 	"github.com/oncelog/oncelog/internal/partition/segment"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // ErrNotCompacted reports that a topic may not be compacted. The text that wraps it says why.

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // Look cleans the logs that are due, the dirtiest first, and returns when all its runs have ended. It

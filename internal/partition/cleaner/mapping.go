@@ -5,7 +5,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/segment"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // mapping is the first pass of a round. It puts the keys of the committed records in [from, end)

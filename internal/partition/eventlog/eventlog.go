@@ -8,7 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/text"
 	"github.com/oncelog/oncelog/internal/basics/work"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // levels has the events that are no warnings. After a kill every partition is recovered, so that

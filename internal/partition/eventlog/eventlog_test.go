@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/internal/basics/work"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 func TestWrite_LeftWorkIsNoFailure(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Names of the files at the root of a data directory that concern a log on its own.

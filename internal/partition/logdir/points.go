@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 
 	"github.com/oncelog/oncelog/internal/partition/layout"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // PointsName is the name of the file with the points in the directory of a log.

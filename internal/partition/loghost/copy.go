@@ -2,7 +2,7 @@ package loghost
 
 import (
 	"context"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 
 	"github.com/oncelog/oncelog/internal/vfs"
 )

@@ -2,7 +2,7 @@
 // the store both import it, so these types stay out of the public API.
 package loghost
 
-import "github.com/oncelog/oncelog/log/storage"
+import "github.com/oncelog/oncelog/internal/storage"
 
 import "context"
 

@@ -4,7 +4,7 @@ import (
 	"math"
 	"testing"
 
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // TestBetween decides on the offsets [10, 20) between two segments.

@@ -11,8 +11,8 @@ import (
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Missing is damage that shows only in other files than the segments.

@@ -12,8 +12,8 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/bufpool"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Overlay returns the Source with a file system that shows the pieces in their places in the

@@ -9,8 +9,8 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Walk reads the segments of a log in order and checks that their batches follow each other.

@@ -2,7 +2,7 @@ package producerstate
 
 import (
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // batchesMax is the number of remembered batches per producer: as many as a client may

@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // Guard proves that the coordinator verified a transaction after the producer's last one

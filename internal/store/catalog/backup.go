@@ -17,10 +17,10 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // backup is one call of Snapshot. It decides what the copy has, and writes that into a backupDir.

@@ -11,10 +11,10 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/eventlog"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Catalog is an open data directory.

@@ -12,10 +12,10 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/cleaner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // compaction decides which partitions are compacted, and by which policy. It implements cleaner.Store, which

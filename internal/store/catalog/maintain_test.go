@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // recordedPoint returns the recovery point of a-0 that a power loss would leave.

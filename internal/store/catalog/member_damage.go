@@ -10,9 +10,9 @@ import (
 
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // ErrDamaged: a member lacks something that it can only get as a copy from another node.

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // progressInterval is the time between two reports of progress. As often recovery records the

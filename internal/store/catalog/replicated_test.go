@@ -6,9 +6,9 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/kraft"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // TestOpen_ReplicasElsewhere checks that an event reports partitions that other brokers have

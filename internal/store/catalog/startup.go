@@ -11,12 +11,12 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/cleaner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/store/kraft"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // startup is one call of Open. It has the state that the catalog does not need once it is open.

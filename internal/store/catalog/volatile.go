@@ -1,8 +1,8 @@
 package catalog
 
 import (
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Volatile returns the event for a directory whose files end with the machine or container. It returns false for any

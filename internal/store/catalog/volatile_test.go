@@ -3,9 +3,9 @@ package catalog
 import (
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 func TestOpen_ReportsVolatileOnce(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // A store that has changed policies and deleted its topics can join a cluster, and gets that cluster's manifest.

@@ -23,9 +23,9 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // IDRange is a range of producer ids: from first on, below end.

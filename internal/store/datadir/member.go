@@ -12,8 +12,8 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/logdir"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // The files of a member of a cluster.

@@ -7,8 +7,8 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/kraft"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // isOwn determines Dir.Own from the entries of the directory and its partitions.

@@ -11,9 +11,9 @@ import (
 	"strconv"
 
 	"github.com/oncelog/oncelog/internal/partition/layout"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/kraft"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // An old copy of the manifest has a valid checksum, and its cleanup policies may delete records that the current ones

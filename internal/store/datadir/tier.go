@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/partition/topic"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // TierProperty is the property with the identity under which a store uses its bucket.

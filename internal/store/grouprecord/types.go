@@ -4,7 +4,7 @@ import (
 	"errors"
 	"reflect"
 
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // Type is the number at the start of a key, which Kafka calls CoordinatorRecordType.

@@ -13,7 +13,7 @@ import (
 	"sync"
 
 	"github.com/oncelog/oncelog/internal/basics/wire"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // This file reads and writes the structs of schemas.go in Kafka's flexible encoding. Their fields

@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Kind is the protocol of a group, by its records.

@@ -5,9 +5,9 @@ import (
 	"errors"
 
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/grouprecord"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Committed is the offset that is committed for a partition.

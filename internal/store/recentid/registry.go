@@ -13,9 +13,9 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/clock"
 	"github.com/oncelog/oncelog/internal/basics/work"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 var (

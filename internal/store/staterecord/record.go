@@ -24,7 +24,7 @@ import (
 	"strconv"
 
 	"github.com/oncelog/oncelog/internal/basics/wire"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // Errors of records that a newer Kafka has written.

@@ -16,7 +16,7 @@ type layer struct {
 // packages of its own folder and of the folders before it. Tests may import any package.
 var layers = []layer{
 	{"Basics", []string{"internal/basics"}},
-	{"Formats and files", []string{"batch", "log/storage", "internal/vfs", "index", "log/bucket"}},
+	{"Formats and files", []string{"batch", "internal/storage", "internal/vfs", "index", "log/bucket"}},
 	{"Parts of a partition", []string{"internal/partition"}},
 	{"Partition", []string{"log"}},
 	{"Parts of a store", []string{"internal/store"}},

@@ -17,7 +17,7 @@ func TestRules(t *testing.T) {
 		{"downward", "imports of ours", "log/x.go", "package log\nimport _ \"" + module + "/batch\"\n", ""},
 		{"upward within a layer", "imports of ours", "batch/x.go", "package x\nimport _ \"" + module + "/index\"\n", "point downward"},
 		{"same folder", "imports of ours", "internal/partition/new/x.go", "package x\nimport _ \"" + module + "/internal/partition/wal\"\n", ""},
-		{"folder inside a higher one", "imports of ours", "log/storage/x.go", "package x\nimport _ \"" + module + "/internal/vfs\"\n", "point downward"},
+		{"folder inside a higher one", "imports of ours", "internal/storage/x.go", "package x\nimport _ \"" + module + "/internal/vfs\"\n", "point downward"},
 		{"folder inside a lower one", "imports of ours", "txn/sqltx/x.go", "package x\nimport _ \"" + module + "\"\n", ""},
 		{"exception", "imports of ours", "internal/store/catalog/x.go", "package x\nimport _ \"" + module + "/internal/tier\"\n", ""},
 		{"below an exception", "imports of ours", "internal/store/catalog/x.go", "package x\nimport _ \"" + module + "/internal/tier/manager\"\n", "point downward"},

@@ -72,8 +72,8 @@ func internalNames(s *source) (found []string) {
 			for _, spec := range d.Specs {
 				switch spec := spec.(type) {
 				case *ast.TypeSpec:
-					_, isNamed := spec.Type.(*ast.SelectorExpr) // A type that is defined from another one has its own name.
-					if !isNamed || spec.Assign.IsValid() {
+					_, isNamed := spec.Type.(*ast.SelectorExpr) // The declaration gives that type a public name.
+					if !isNamed {
 						check(spec.Name.Name, spec.Type)
 					}
 				case *ast.ValueSpec:

@@ -9,9 +9,9 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // foreignWriter is another program that worked in the directory after a crash, as Kafka does.

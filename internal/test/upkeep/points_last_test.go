@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 func TestClose_WritesALastPoint(t *testing.T) {

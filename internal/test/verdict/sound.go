@@ -8,7 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/fsck"
 	"github.com/oncelog/oncelog/internal/partition/topic"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // findings is what verify reports.

@@ -5,7 +5,7 @@ import (
 	"io/fs"
 	"path/filepath"
 
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // Rooted returns a wrapper that shows a directory as the root. It forwards each method by hand. Its files

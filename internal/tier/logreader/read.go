@@ -12,12 +12,12 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/consumerview"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/fetcher"
 	"github.com/oncelog/oncelog/internal/tier/object"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Reader reads the logs of one store. It is safe for concurrent use.

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/tier"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // standing is what a store knows about itself apart from its record.

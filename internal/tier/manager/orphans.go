@@ -8,9 +8,9 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/object"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // An orphan is a segment in the bucket that the table does not have. Its upload may have failed, or the table may

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/partition/quorum"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // storeError marks an error that concerns all partitions, such as one of the claim.

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Lead must be called before the work of a leader or a single store runs. points is nil without a bucket.

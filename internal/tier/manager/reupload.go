@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // reupload uploads offsets again whose object or record is wrong, and sets j.recorded if it has. The new segment

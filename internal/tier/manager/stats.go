@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Stats has the sizes and counters of tiered storage; see oncelog.TierMetrics.

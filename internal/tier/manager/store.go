@@ -3,9 +3,9 @@ package manager
 import (
 	"context"
 
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Store is what a manager needs of its store. catalog.Catalog implements it, and describes the methods.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/work"
 	"github.com/oncelog/oncelog/internal/partition/quorum"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // task is one kind of periodic work. It adds to a work.Task the back-off that requests to a bucket need.

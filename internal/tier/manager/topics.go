@@ -6,8 +6,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/tier"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // DeleteTopic deletes a topic, and records that in the table. A topic that is only absent from the catalog keeps

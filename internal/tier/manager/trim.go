@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // This file has the rule that a log start alone deletes no segment. It is read from Kafka's checkpoint

@@ -18,8 +18,8 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/log/bucket"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // The names of the objects of a segment end with these suffixes.

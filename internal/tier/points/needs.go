@@ -7,8 +7,8 @@ import (
 	"math"
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/tier"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // segmentSet has the tiered segments that a point knows, including the retired ones.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/clock"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/tier"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // denseAge is how long every point is kept. Of the older ones, one is kept for each such period.

@@ -12,11 +12,11 @@ import (
 
 	"github.com/oncelog/oncelog/internal/basics/clock"
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Options configure a Writer.

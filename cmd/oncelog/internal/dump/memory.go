@@ -14,9 +14,9 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/partition/wal/buffer"
 	"github.com/oncelog/oncelog/internal/partition/wal/journal"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // memory has the contents of commit journal and write buffer of the current log directory.

@@ -13,11 +13,11 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/volume"
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // NewBackupCommand returns the command backup.

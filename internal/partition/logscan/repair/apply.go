@@ -10,11 +10,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/text"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -68,11 +68,11 @@ func (r *repairedSegment) changed() bool {
 // keptReadme is the file in it with instructions to undo the repair.
 const keptReadme = "README"
 
-// Renames implements owner.Changes.
+// Renames implements storage.Changes.
 func (p *plan) Renames() bool { return len(p.names) > 0 }
 
-// Prepare implements owner.Changes.
-func (p *plan) Prepare(ctx context.Context) (kept string, _ owner.Prepared, _ error) {
+// Prepare implements storage.Changes.
+func (p *plan) Prepare(ctx context.Context) (kept string, _ storage.Prepared, _ error) {
 	a := &prepared{p: p, fs: p.o.FS, dir: p.o.Dir}
 	if p.o.Lock != nil {
 		unlock, err := p.o.Lock()
@@ -294,7 +294,7 @@ func (a *prepared) explain() error {
 	return vfs.WriteTemp(a.fs, filepath.Join(a.Kept, keptReadme), []byte(readme.String()))
 }
 
-// Discard implements owner.Prepared.
+// Discard implements storage.Prepared.
 func (a *prepared) Discard() error {
 	err := a.discardNames()
 	remove := func(path string) {
@@ -315,7 +315,7 @@ func (a *prepared) Discard() error {
 	return a.end(err)
 }
 
-// Replace implements owner.Prepared.
+// Replace implements storage.Prepared.
 func (a *prepared) Replace() error {
 	if err := a.replace(); err != nil {
 		return a.end(fmt.Errorf("repair %s: %w; repair it again to continue", a.p.Partition, err))

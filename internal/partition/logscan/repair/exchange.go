@@ -12,8 +12,8 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // PlanNames plans to rename segment files that have each other's names. It returns nil if there

@@ -3,7 +3,7 @@ package repair
 import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/segment"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // refill replaces a batch that an earlier repair has written with those in the bucket, and reports whether it

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/partition/logscan"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // savesCut reports whether a repair should keep the batches that recovery would cut from a log without other damage.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/internal/partition/logscan"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // Many minor findings must not hide damage: all are counted, and the worst are kept, the

@@ -8,8 +8,8 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // indexCheck compares the three indexes of one segment with its batches during the scan.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // readSnapshot reads a snapshot. If it is unusable, it adds a finding and returns nil.

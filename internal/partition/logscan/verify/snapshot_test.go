@@ -6,7 +6,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // TestSnapshot_OnlyAnOlderMarkerIsLeft has a log that begins at offset 37. Of one producer it has only

@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
-	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // Identity identifies the segment that the bytes of a chunk belong to.

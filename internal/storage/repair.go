@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/basics/owner"
 )
 
 // RepairKind is the kind of a RepairStep.
@@ -79,11 +78,11 @@ type RepairPlan struct {
 	Steps        []RepairStep
 	Transactions []RepairTransaction
 
-	changes owner.Changes // nil in a plan that a program made
+	changes Changes // nil in a plan that a program made
 }
 
 // SetChanges attaches to a plan the files that it writes.
-func SetChanges(p *RepairPlan, c owner.Changes) { p.changes = c }
+func SetChanges(p *RepairPlan, c Changes) { p.changes = c }
 
 // Needed reports whether there is anything to repair.
 func (p *RepairPlan) Needed() bool {
@@ -143,7 +142,7 @@ func (p *RepairPlan) Prepare(ctx context.Context) (*PreparedRepair, error) {
 type PreparedRepair struct {
 	Kept string // directory with the copies
 
-	files owner.Prepared
+	files Prepared
 }
 
 // Replace moves the new segments to their places. If it is interrupted, the partition is no
@@ -203,4 +202,16 @@ type PartitionRepair struct {
 	Unsure []string
 	Kept   []string // directories with copies of the removed data, and a README
 	Err    error    // why the partition cannot be repaired, or nil
+}
+
+// Changes has the files that a plan of a repair writes. RepairPlan describes the methods.
+type Changes interface {
+	Renames() bool
+	Prepare(context.Context) (kept string, _ Prepared, _ error)
+}
+
+// Prepared has the files that were written. PreparedRepair describes the methods.
+type Prepared interface {
+	Replace() error
+	Discard() error
 }
