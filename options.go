@@ -82,7 +82,7 @@ type Options struct {
 
 	// Kafka makes Open configure topics before it removes any record, so that the topics of a Kafka
 	// node get the configurations that they had in Kafka. If it is nil, these topics keep all
-	// records until you call AlterTopic.
+	// records until you call ChangeTopic.
 	Kafka *KafkaOptions
 
 	// RecoveryParallelism is the number of partitions that are opened, recovered or closed at the

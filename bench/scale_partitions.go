@@ -80,7 +80,7 @@ func (w *wide) transactions(ctx context.Context) error {
 	if err := w.repeat(ctx, "transaction", time.Hour); err != nil {
 		return err
 	}
-	if err := w.store.AlterTopic(ctx, topicName, oncelog.TopicConfig{Durability: oncelog.DurabilityOS}); err != nil {
+	if err := w.store.ChangeTopic(ctx, topicName, setDurability(oncelog.DurabilityOS)); err != nil {
 		return err
 	}
 	return w.repeat(ctx, "transaction-os", time.Hour)
@@ -89,7 +89,7 @@ func (w *wide) transactions(ctx context.Context) error {
 // linger measures transactions whose records the producer appends because their time is over.
 // The state of such transactions can be large, so this work comes last.
 func (w *wide) linger(ctx context.Context) error {
-	if err := w.store.AlterTopic(ctx, topicName, oncelog.TopicConfig{}); err != nil {
+	if err := w.store.ChangeTopic(ctx, topicName, setDurability(oncelog.DurabilityDefault)); err != nil {
 		return err
 	}
 	return w.repeat(ctx, "transaction-lingering", time.Millisecond)
@@ -239,4 +239,12 @@ func (w *wide) killed() (copied, error) {
 		err = os.Mkdir(dir, 0o755)
 	}
 	return copied{dir, w.files.FS}, errors.Join(err, copyTree(dir, w.dir))
+}
+
+// setDurability returns the change that gives a topic this durability.
+func setDurability(d oncelog.Durability) func(*oncelog.TopicConfig) error {
+	return func(c *oncelog.TopicConfig) error {
+		c.Durability = d
+		return nil
+	}
 }

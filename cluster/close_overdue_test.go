@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/cluster"
+	"github.com/oncelog/oncelog/internal/test/replace"
 )
 
 func TestClose_ReportsOverdueWork(t *testing.T) {
@@ -24,7 +25,7 @@ func TestClose_ReportsOverdueWork(t *testing.T) {
 		}
 		node := open(t, o)
 		check(node.Lead(t.Context(), func(ctx context.Context, store *oncelog.Store) error {
-			check(store.AlterTopic(ctx, "orders", oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionAge: time.Hour}))
+			check(store.ChangeTopic(ctx, "orders", replace.With(oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionAge: time.Hour})))
 			_, err := must(store.NewProducer(ctx, oncelog.ProducerOptions{})).SendAndWait(ctx, "orders", oncelog.Message{Value: []byte("second")})
 			return err
 		}))

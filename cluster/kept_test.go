@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/cluster"
+	"github.com/oncelog/oncelog/internal/test/replace"
 )
 
 // A leader stores a batch that no longer fits its topic, and its producer takes nothing after the term.
@@ -22,7 +23,7 @@ func TestProducer_StoresBatchThatNoLongerFits(t *testing.T) {
 		p = must(store.NewProducer(ctx, oncelog.ProducerOptions{Linger: time.Hour}))
 		must(p.SendAndWait(ctx, "t", oncelog.Message{}))
 		ack = must(p.Send(ctx, "t", oncelog.Message{Value: make([]byte, 50_000)}))
-		check(store.AlterTopic(ctx, "t", oncelog.TopicConfig{SegmentBytes: 1000, BatchBytesMax: 1000}))
+		check(store.ChangeTopic(ctx, "t", replace.With(oncelog.TopicConfig{SegmentBytes: 1000, BatchBytesMax: 1000})))
 		return p.Flush(ctx)
 	}))
 	check(node.Close(t.Context()))

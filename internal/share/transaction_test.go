@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog/internal/share"
 	"github.com/oncelog/oncelog/internal/share/delivery"
 	"github.com/oncelog/oncelog/internal/store/staterecord"
+	"github.com/oncelog/oncelog/internal/test/replace"
 )
 
 // asKafka returns the window that Kafka would load: it applies every record, and ignores headers and markers.
@@ -97,7 +98,7 @@ func TestTrim_LargestSnapshot(t *testing.T) {
 	const n = share.LocksMaxMax + delivery.OvershootMax
 	r := newRig(t, oncelog.Options{Manual: true, SegmentBytes: 64 << 10, Transactions: oncelog.TransactionOptions{StateRecords: 1}},
 		share.Config{LocksMax: share.LocksMaxMax})
-	r.must(r.store.AlterTopic(r.ctx, jobs.Topic, oncelog.TopicConfig{SegmentBytes: 1 << 20}))
+	r.must(r.store.ChangeTopic(r.ctx, jobs.Topic, replace.With(oncelog.TopicConfig{SegmentBytes: 1 << 20})))
 	r.produce(n + 1)
 	var f share.Fetched
 	r.must(r.partition().Fetch(r.ctx, alice, share.FetchOptions{RecordsMax: n}, &f))

@@ -14,6 +14,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -110,7 +111,7 @@ func (w *wideTopic) append(topic string, partition int) {
 }
 
 func (w *wideTopic) expire() {
-	must(w.b, w.store.AlterTopic(w.b.Context(), "wide", oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionAge: time.Millisecond}))
+	must(w.b, w.store.ChangeTopic(w.b.Context(), "wide", replace.With(oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionAge: time.Millisecond})))
 }
 
 func (w *wideTopic) deleteBelow(offset int64) {

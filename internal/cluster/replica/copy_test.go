@@ -18,6 +18,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
@@ -149,7 +150,7 @@ func TestHeal_PolicyChanged(t *testing.T) {
 		check(n.Close(ctx))
 		check(n.mem.Rename(dirName+"/t-0", dirName+"/gone")) // so that it is replaced whole
 		n.open()
-		check(s.AlterTopic(ctx, "t", oncelog.TopicConfig{}))
+		check(s.ChangeTopic(ctx, "t", replace.With(oncelog.TopicConfig{})))
 		must(s.Append(ctx, t0, c.record("k", "w", 0), oncelog.AppendOptions{}))
 		wantError(n.healFrom(c.nodes[0]), ErrDamaged)
 		check(n.catchUp().healFrom(c.nodes[0]))

@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
@@ -223,7 +224,7 @@ func TestFollower_RefusesWrites(t *testing.T) {
 			entries := len(c.entries)
 			for _, err := range []error{
 				second(f.Append(ctx, t0, c.record("", "v", 0), oncelog.AppendOptions{})), second(p.DeleteRecords(ctx, 1)),
-				f.CreateTopic(ctx, "t", oncelog.TopicConfig{}), f.AlterTopic(ctx, "t", oncelog.TopicConfig{}), f.AddPartitions(ctx, "t", 3), f.DeleteTopic(ctx, "t"),
+				f.CreateTopic(ctx, "t", oncelog.TopicConfig{}), f.ChangeTopic(ctx, "t", replace.With(oncelog.TopicConfig{})), f.AddPartitions(ctx, "t", 3), f.DeleteTopic(ctx, "t"),
 				f.SetProperty(ctx, "a", "b"), owner.Inside(f).Configure(ctx, oncelog.KafkaOptions{}),
 				f.Groups().Commit(ctx, "g", nil, oncelog.CommitOptions{}), f.Groups().Delete(ctx, "g"),
 				second(f.NewProducer(ctx, oncelog.ProducerOptions{})), second(f.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "x"})),
@@ -267,7 +268,7 @@ func TestLeader_Limits(t *testing.T) {
 		large := oncelog.TopicConfig{BatchBytesMax: 64<<20 + 1, SegmentBytes: 1 << 30}
 		entries := len(c.entries)
 		wantError(s.CreateTopic(ctx, "u", large), oncelog.ErrInvalidConfig)
-		wantError(s.AlterTopic(ctx, "t", large), oncelog.ErrInvalidConfig)
+		wantError(s.ChangeTopic(ctx, "t", replace.With(large)), oncelog.ErrInvalidConfig)
 		wantError(owner.Inside(s).Configure(ctx, oncelog.KafkaOptions{Defaults: map[string]string{"max.message.bytes": "100000000", "segment.bytes": "1000000000"}}), oncelog.ErrInvalidConfig)
 		wantError(s.CreateTopic(ctx, "t", oncelog.TopicConfig{}), oncelog.ErrTopicExists)
 		want(len(c.entries) == entries && c.nodes[0].Err() == nil, "a refused change was committed")

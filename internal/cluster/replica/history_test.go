@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -309,7 +310,7 @@ func (h *history) changeTopic(s *oncelog.Store, name, value string) error {
 	case op == 0:
 		return s.AddPartitions(ctx, name, t.Total+1)
 	case op == 1:
-		return h.set(name, value, s.AlterTopic(ctx, name, oncelog.TopicConfig{Extra: value, SegmentBytes: 600 + h.r.Int64N(2000)}))
+		return h.set(name, value, s.ChangeTopic(ctx, name, replace.With(oncelog.TopicConfig{Extra: value, SegmentBytes: 600 + h.r.Int64N(2000)})))
 	case op == 2:
 		return h.set(name, "", s.DeleteTopic(ctx, name))
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/store/topicconfig"
+	"github.com/oncelog/oncelog/internal/test/replace"
 )
 
 // Release 0.8.0, which supports level 3, does not open a store whose defaults have one of these configurations.
@@ -31,7 +32,7 @@ func TestConfigs_NeedFeatureLevel(t *testing.T) {
 			changeAll := func() []error {
 				return []error{
 					s.CreateTopic(ctx, "new", topic),
-					s.AlterTopic(ctx, "old", topic),
+					s.ChangeTopic(ctx, "old", replace.With(topic)),
 					changeDefaults(func(d *oncelog.TopicDefaults) { d.Node = configs }),
 					changeDefaults(func(d *oncelog.TopicDefaults) { d.Cluster = configs }),
 				}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -24,7 +25,7 @@ func TestTier_HoleOnNewNode(t *testing.T) {
 			path := dirName + "/" + datadir.ManifestFile
 			old := must(vfs.ReadFile(first.mem, path, datadir.RootFileMax))
 			s = must(oncelog.Open(dirName, first.options))
-			check(s.AlterTopic(ctx, tp.Topic, config))
+			check(s.ChangeTopic(ctx, tp.Topic, replace.With(config)))
 			c.fill(s, tp, 13)
 			check(s.SyncTier(ctx))
 			check(s.Close(ctx))
@@ -43,7 +44,7 @@ func TestTier_HoleOnNewNode(t *testing.T) {
 				check(first.dir.Close())
 				first.dir = nil
 				s = must(oncelog.Open(dirName, first.options))
-				check(s.AlterTopic(ctx, tp.Topic, config))
+				check(s.ChangeTopic(ctx, tp.Topic, replace.With(config)))
 				check(s.Close(ctx))
 				check(first.found())
 			}
@@ -73,7 +74,7 @@ func (c *tieredCluster) uploadedStore(config oncelog.TopicConfig) (n *node, oldM
 	check(s.Close(ctx))
 	oldManifest = must(vfs.ReadFile(n.mem, dirName+"/"+datadir.ManifestFile, datadir.RootFileMax))
 	s = must(oncelog.Open(dirName, n.options))
-	check(s.AlterTopic(ctx, t0.Topic, config))
+	check(s.ChangeTopic(ctx, t0.Topic, replace.With(config)))
 	c.fill(s, t0, 13)
 	check(s.SyncTier(ctx))
 	check(s.Close(ctx))
@@ -91,7 +92,7 @@ func (n *node) wantFounderRefused(advice string) {
 // alterPlain changes the topic of a closed plain store.
 func (n *node) alterPlain(config oncelog.TopicConfig) {
 	s := must(oncelog.Open(dirName, n.options))
-	check(s.AlterTopic(ctx, t0.Topic, config))
+	check(s.ChangeTopic(ctx, t0.Topic, replace.With(config)))
 	check(s.Close(ctx))
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/log"
@@ -95,7 +96,7 @@ func TestTier_FollowerRemovesWhatLeaderReleased(t *testing.T) {
 		check(n.catchUp().Verify(ctx))
 		want(len(n.Damaged()) == 0, "%v count as damaged", n.Damaged())
 
-		check(s.AlterTopic(ctx, "t", oncelog.TopicConfig{TierDeleteOnDisable: true}))
+		check(s.ChangeTopic(ctx, "t", replace.With(oncelog.TopicConfig{TierDeleteOnDisable: true})))
 		c.settle(s)
 		wantHistory(n.catchUp().store(), 40, 1)
 		want(len(c.objects()) == 0, "the bucket has %q", c.objects())

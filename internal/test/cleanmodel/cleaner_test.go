@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -60,7 +61,7 @@ func compareWithKafka(t *testing.T, dir string, kafka *Recorded, first int) {
 	if len(s.Topics()) == 0 {
 		must(t, s.CreateTopic(ctx, changelog.Topic, config))
 	}
-	must(t, s.AlterTopic(ctx, changelog.Topic, config))
+	must(t, s.ChangeTopic(ctx, changelog.Topic, replace.With(config)))
 	l, err := owner.Inside(s).Log(changelog)
 	must(t, err)
 	for _, b := range kafka.Written {

@@ -215,12 +215,12 @@ var operations = []operation{
 	{name: "deleting a small topic", needs: needs{lists: allPartitions, walks: groups, why: oneFile + "\n" + erasure}, run: func(s *site) { deleteTopic(s, bills) }},
 	{name: "deleting the large topic", needs: needs{touches: partitions | segments, lists: otherPartitions | groups, why: "Each group loses its offsets.\n" + erasure}, run: func(s *site) { deleteTopic(s, orders) }},
 	{name: "retention of all records", needs: needs{touches: partitions | segments, lists: otherPartitions | producers | aborts, why: sealing + "\n" + erasure}, run: func(s *site) {
-		check(s.store.AlterTopic(ctx, orders, oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionAge: time.Minute}))
+		check(s.store.ChangeTopic(ctx, orders, replaceWith(oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionAge: time.Minute})))
 		s.countWithMinutes(6, func() {})
 		expect("records", scan(s.store), 0)
 	}},
 	{name: "compaction of one partition", needs: needs{touches: segments | records, lists: otherPartitions, why: "Compaction first empties the journal, and so visits the partitions that have used it."}, run: func(s *site) {
-		check(s.store.AlterTopic(ctx, orders, oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
+		check(s.store.ChangeTopic(ctx, orders, replaceWith(oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact})))
 		s.count(func() { must(s.store.Compact(ctx, first, oncelog.CompactOptions{Active: true})) })
 		expect("records were removed", scan(s.store) < s.sample.records, true)
 	}},
@@ -512,7 +512,7 @@ func tableOfOrders(s *site) func() keyedTable {
 	}
 	// The lag keeps the cleaner away.
 	config := oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, CompactionLagMin: 10_000 * day, IndexIntervalBytes: 1}
-	check(s.store.AlterTopic(ctx, orders, config))
+	check(s.store.ChangeTopic(ctx, orders, replaceWith(config)))
 	return func() keyedTable {
 		results := method.Call([]reflect.Value{reflect.ValueOf(ctx), reflect.ValueOf(orders)})
 		err, _ := results[1].Interface().(error)
@@ -561,4 +561,13 @@ func updateTable(s *site) {
 	sendChanges()
 	s.count(func() { run() })
 	expect("keys with a value", found, 100)
+}
+
+// replaceWith returns a change that replaces the whole configuration of a topic. Earlier releases, into which this
+// suite is copied, lack package replace.
+func replaceWith(config oncelog.TopicConfig) func(*oncelog.TopicConfig) error {
+	return func(c *oncelog.TopicConfig) error {
+		*c = config
+		return nil
+	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/oncelog/oncelog/cluster"
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/store/catalog"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/bucket"
 	"github.com/oncelog/oncelog/txn"
@@ -129,7 +130,7 @@ func TestTopicConfig_OfProgram(t *testing.T) {
 		return nil
 	}
 	for _, err := range []error{c.Validate(), s.CreateTopic(ctx, "new", c), s.EnsureTopic(ctx, "new", c), s.EnsureTopic(ctx, "jobs", c),
-		s.AlterTopic(ctx, "jobs", c), s.ChangeTopic(ctx, "jobs", change)} {
+		s.ChangeTopic(ctx, "jobs", replace.With(c)), s.ChangeTopic(ctx, "jobs", change)} {
 		refused(t, oncelog.ErrInvalidConfig, "TopicConfig.RetentionAge", err)
 	}
 }
@@ -139,7 +140,7 @@ func keepsWorking(t *testing.T, s *oncelog.Store, topic string) {
 	t.Helper()
 	before := must(s.Topic(topic)).Config
 	succeed(t, s.EnsureTopic(t.Context(), topic, before))
-	succeed(t, s.AlterTopic(t.Context(), topic, before))
+	succeed(t, s.ChangeTopic(t.Context(), topic, replace.With(before)))
 	succeed(t, s.ChangeTopic(t.Context(), topic, func(c *oncelog.TopicConfig) error {
 		c.SegmentAge = time.Hour
 		return nil

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -42,7 +43,7 @@ func (r *run) acceptTimer(m oncelog.Message) {
 func (r *run) removeTimer(m oncelog.Message) {
 	r.acceptTimer(m)
 	s := r.leader()
-	r.must(s.AlterTopic(r.ctx, "later", oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionAge: 2 * time.Second, SegmentAge: 2 * time.Second}))
+	r.must(s.ChangeTopic(r.ctx, "later", replace.With(oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionAge: 2 * time.Second, SegmentAge: 2 * time.Second})))
 	r.must(s.ChangeTopic(r.ctx, "later.pending", func(c *oncelog.TopicConfig) error {
 		c.CompactionLagMax /= 1200
 		return nil

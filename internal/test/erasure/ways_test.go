@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/log"
 )
@@ -191,7 +192,9 @@ func (r *run) deleteMarked() { r.deleteBelow(events, r.last+1) }
 
 func (r *run) deleteTopic() { r.must(r.leader().DeleteTopic(r.ctx, events.Topic)) }
 
-func (r *run) alter(c oncelog.TopicConfig) { r.must(r.leader().AlterTopic(r.ctx, events.Topic, c)) }
+func (r *run) alter(c oncelog.TopicConfig) {
+	r.must(r.leader().ChangeTopic(r.ctx, events.Topic, replace.With(c)))
+}
 
 // writeUntilRemoved appends a record every second while a node shows the value. It is for removals that only new
 // records cause.

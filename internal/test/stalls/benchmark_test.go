@@ -13,6 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/replace"
 )
 
 // The load is that of many small producers.
@@ -31,7 +32,7 @@ func BenchmarkFreeing(b *testing.B) {
 	old := oncelog.TopicPartition{Topic: "old"}
 	b.Run("by=retention", func(b *testing.B) {
 		benchmarkFreeing(b, old, func(s *oncelog.Store) error {
-			return s.AlterTopic(b.Context(), old.Topic, oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionBytes: 1})
+			return s.ChangeTopic(b.Context(), old.Topic, replace.With(oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionBytes: 1}))
 		})
 	})
 	b.Run("by=DeleteRecords", func(b *testing.B) {

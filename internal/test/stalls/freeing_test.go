@@ -13,6 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -125,7 +126,7 @@ func TestStore_FreesSegmentsInSteps(t *testing.T) {
 		"DeleteRecords": deleteSegment,
 		"DeleteTopic":   func(s *oncelog.Store) error { return s.DeleteTopic(ctx, old.Topic) },
 		"retention": func(s *oncelog.Store) error {
-			return s.AlterTopic(ctx, old.Topic, oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionBytes: 1})
+			return s.ChangeTopic(ctx, old.Topic, replace.With(oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionBytes: 1}))
 		},
 		"compaction": func(s *oncelog.Store) error {
 			_, err := s.Compact(ctx, old, oncelog.CompactOptions{})

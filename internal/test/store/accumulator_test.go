@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
@@ -19,7 +20,7 @@ import (
 // small batches, and every record that fits into one of them.
 func TestProducer_SmallBatchBytesMax(t *testing.T) {
 	s := newStore(t, 1, oncelog.Options{})
-	if err := s.AlterTopic(t.Context(), "t", oncelog.TopicConfig{BatchBytesMax: 10_000}); err != nil {
+	if err := s.ChangeTopic(t.Context(), "t", replace.With(oncelog.TopicConfig{BatchBytesMax: 10_000})); err != nil {
 		t.Fatal(err)
 	}
 	headers := make([]batch.RecordHeader, 50)
@@ -120,7 +121,7 @@ func (allOnes) Uint64() uint64 { return 1<<64 - 1 }
 func TestProducer_SmallSegments(t *testing.T) {
 	for _, c := range []oncelog.TopicConfig{{BatchBytesMax: 1000}, {SegmentBytes: 1000}} {
 		s := newStore(t, 1, oncelog.Options{})
-		if err := s.AlterTopic(t.Context(), "t", c); err != nil {
+		if err := s.ChangeTopic(t.Context(), "t", replace.With(c)); err != nil {
 			t.Fatal(err)
 		}
 		p := newProducer(t, s, oncelog.ProducerOptions{})

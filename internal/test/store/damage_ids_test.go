@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -55,7 +56,7 @@ func TestDamage_TopicIDKeepsConfiguration(t *testing.T) {
 			if c.data == "" {
 				err = s.CreateTopic(t.Context(), c.topic, config)
 			} else {
-				err = s.AlterTopic(t.Context(), c.topic, config)
+				err = s.ChangeTopic(t.Context(), c.topic, replace.With(config))
 			}
 			if err != nil {
 				t.Fatal(err)

@@ -16,6 +16,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/fsck"
 	"github.com/oncelog/oncelog/internal/storage"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -121,7 +122,7 @@ func (e *erasing) checkErased(kept []string) {
 var removals = map[string]func(e *erasing, config oncelog.TopicConfig) []string{
 	"compaction": func(e *erasing, config oncelog.TopicConfig) []string {
 		config.Cleanup = oncelog.CleanupCompact
-		e.must(e.AlterTopic(e.t.Context(), "t", config))
+		e.must(e.ChangeTopic(e.t.Context(), "t", replace.With(config)))
 		e.put(batch.Plain, secret)
 		e.put(batch.Plain, "newer")
 		_, err := e.Compact(e.t.Context(), partition(0), oncelog.CompactOptions{Active: true})
@@ -130,7 +131,7 @@ var removals = map[string]func(e *erasing, config oncelog.TopicConfig) []string{
 	},
 	"retention": func(e *erasing, config oncelog.TopicConfig) []string {
 		config.RetentionAge = time.Minute
-		e.must(e.AlterTopic(e.t.Context(), "t", config))
+		e.must(e.ChangeTopic(e.t.Context(), "t", replace.With(config)))
 		e.put(batch.Plain, secret)
 		p, err := e.Find(partition(0))
 		e.must(err)

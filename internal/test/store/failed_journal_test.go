@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -114,8 +115,8 @@ func (s *shop) useAfterFailure() {
 		func() { _ = must(owner.Inside(s.Store).Log(shopScratch)).Truncate(ctx, 2) },
 		func() { s.DeleteRecords(ctx, []oncelog.Deletion{{Partition: shopScratch, Below: 1}}) },
 		func() { _ = s.DeleteTopic(ctx, shopScratch.Topic) },
-		func() { _ = s.AlterTopic(ctx, "idle", level) },
-		func() { _ = s.AlterTopic(ctx, shopBills.Topic, level) },
+		func() { _ = s.ChangeTopic(ctx, "idle", replace.With(level)) },
+		func() { _ = s.ChangeTopic(ctx, shopBills.Topic, replace.With(level)) },
 		func() { _ = s.Sync(ctx) },
 		func() { _ = s.DeleteTopic(ctx, "idle") },
 		func() { s.Work(ctx); time.Sleep(2 * time.Minute); s.Work(ctx) }, // checkpoints and erasure

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -174,7 +175,7 @@ func TestGroups_PowerLoss(t *testing.T) {
 		mem := oncelog.NewMemFS()
 		s := newStore(t, 1, oncelog.Options{FS: mem, Durability: level})
 		ctx := t.Context()
-		if err := s.AlterTopic(ctx, "t", oncelog.TopicConfig{Durability: oncelog.DurabilityOS}); err != nil {
+		if err := s.ChangeTopic(ctx, "t", replace.With(oncelog.TopicConfig{Durability: oncelog.DurabilityOS})); err != nil {
 			t.Fatal(err)
 		}
 		mustAppend(t, s, partition(0), "a", "b", "c")
@@ -218,7 +219,7 @@ func TestGroups_KilledAfterPowerLoss(t *testing.T) {
 	mem := oncelog.NewMemFS()
 	o.FS = mem
 	s := newStore(t, 1, o)
-	if err := s.AlterTopic(t.Context(), "t", oncelog.TopicConfig{Durability: oncelog.DurabilityOS}); err != nil {
+	if err := s.ChangeTopic(t.Context(), "t", replace.With(oncelog.TopicConfig{Durability: oncelog.DurabilityOS})); err != nil {
 		t.Fatal(err)
 	}
 	mustAppend(t, s, partition(0), "lost", "lost", "lost")

@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/storage"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
@@ -123,9 +124,6 @@ func newHungBed(t *testing.T) *hungBed {
 // hangs.
 var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 	"Store.AddPartitions": func(ctx context.Context, b *hungBed) { _ = b.store.AddPartitions(ctx, "a", 2) },
-	"Store.AlterTopic": func(ctx context.Context, b *hungBed) {
-		_ = b.store.AlterTopic(ctx, "a", oncelog.TopicConfig{Durability: oncelog.DurabilityOS})
-	},
 	"Store.Append": func(ctx context.Context, b *hungBed) {
 		_, _ = b.store.Append(ctx, b.at, recordsOf(batch.Plain, "x"), oncelog.AppendOptions{})
 	},
@@ -139,7 +137,7 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 		}
 	},
 	"Store.Compact": func(ctx context.Context, b *hungBed) {
-		_ = b.store.AlterTopic(ctx, "a", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact})
+		_ = b.store.ChangeTopic(ctx, "a", replace.With(oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
 		_, _ = b.store.Compact(ctx, b.at, oncelog.CompactOptions{Active: true})
 	},
 	"Store.Await": func(ctx context.Context, b *hungBed) {
@@ -148,7 +146,7 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 	},
 	"Store.ChangeTopic": func(ctx context.Context, b *hungBed) {
 		_ = b.store.ChangeTopic(ctx, "a", func(c *oncelog.TopicConfig) error {
-			c.SegmentBytes = 1 << 20
+			c.Durability = oncelog.DurabilityOS
 			return nil
 		})
 	},
@@ -447,14 +445,14 @@ func TestContext_HungDevice(t *testing.T) {
 				continue
 			}
 			name := of.Elem().Name() + "." + method.Name
-			call := hungCalls[name]
-			if call == nil {
+			if hungCalls[name] == nil {
 				t.Errorf("%s takes a context: add it to hungCalls", name)
-				continue
 			}
-			t.Run(name+"/append", func(t *testing.T) { testHung(t, call, "Store.Append") })
-			t.Run(name+"/checkpoint", func(t *testing.T) { testHung(t, call, "Store.Append", "Log.Checkpoint") })
 		}
+	}
+	for name, call := range hungCalls { // These include methods behind owner.Inside.
+		t.Run(name+"/append", func(t *testing.T) { testHung(t, call, "Store.Append") })
+		t.Run(name+"/checkpoint", func(t *testing.T) { testHung(t, call, "Store.Append", "Log.Checkpoint") })
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -111,7 +112,7 @@ func TestAppend_ZeroBuilderOptions(t *testing.T) {
 		for _, codec := range []batch.Codec{batch.CodecNone, batch.CodecLZ4} {
 			t.Run(fmt.Sprint(name, "/", codec), func(t *testing.T) {
 				s := newStore(t, 1, oncelog.Options{})
-				succeed(t, s.AlterTopic(t.Context(), "t", oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete}))
+				succeed(t, s.ChangeTopic(t.Context(), "t", replace.With(oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete})))
 				zero := batch.BuilderOptions{Codec: codec}
 				succeed(t, errorOf(add(t, s, draftWith(zero, 1000, "first"))))
 				for _, values := range [][]string{{"other"}, {"two", "records"}} {
@@ -142,7 +143,7 @@ func TestAppendDraft_ZeroTimestamp(t *testing.T) {
 	stamping.Timestamps = batch.LogAppendTime
 	for config, want := range map[oncelog.TopicConfig]error{{}: nil, stamping: nil, expiring: batch.ErrInvalidTimestamp} {
 		s := newStore(t, 1, oncelog.Options{})
-		succeed(t, s.AlterTopic(t.Context(), "t", config))
+		succeed(t, s.ChangeTopic(t.Context(), "t", replace.With(config)))
 		for _, codec := range []batch.Codec{batch.CodecNone, batch.CodecLZ4} {
 			d := draftWith(batch.Plain, 0, "a")
 			d.Codec = codec

@@ -17,6 +17,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -150,10 +151,10 @@ func TestSendOnce_Refusals(t *testing.T) {
 		}
 	}
 	for _, c := range []oncelog.TopicConfig{{Cleanup: oncelog.CleanupDelete, RetentionAge: time.Minute}, {Cleanup: oncelog.CleanupCompact}} {
-		succeed(t, b.AlterTopic(ctx, "t", c))
+		succeed(t, b.ChangeTopic(ctx, "t", replace.With(c)))
 		b.wantErr("a", oncelog.ErrInvalidConfig, oncelog.ClassFatal)
 	}
-	succeed(t, b.AlterTopic(ctx, "t", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, CompactionLagMin: 5 * time.Minute}))
+	succeed(t, b.ChangeTopic(ctx, "t", replace.With(oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, CompactionLagMin: 5 * time.Minute})))
 	b.send("a", false)
 	succeed(t, b.producer.Close(ctx))
 	b.wantErr("a", oncelog.ErrClosed, oncelog.ClassFatal)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 )
@@ -69,7 +70,7 @@ func TestSendOnce_Warnings(t *testing.T) {
 	pass(time.Second)
 	pass(time.Second)
 	want("RetentionBytes is too small", 1)
-	succeed(t, b.AlterTopic(t.Context(), "t", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
+	succeed(t, b.ChangeTopic(t.Context(), "t", replace.With(oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact})))
 	want("CompactionLagMin", 1)
 }
 

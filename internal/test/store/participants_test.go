@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -22,7 +23,7 @@ func TestStateTopics_StrongestLevel(t *testing.T) {
 	os, fsync := oncelog.Options{Durability: oncelog.DurabilityOS}, oncelog.TopicConfig{Durability: oncelog.DurabilityFsync}
 	for name, strengthen := range map[string]func(s *oncelog.Store) error{
 		"a stronger topic comes": func(s *oncelog.Store) error { return s.CreateTopic(t.Context(), "strong", fsync) },
-		"a topic is made so":     func(s *oncelog.Store) error { return s.AlterTopic(t.Context(), "t", fsync) },
+		"a topic is made so":     func(s *oncelog.Store) error { return s.ChangeTopic(t.Context(), "t", replace.With(fsync)) },
 		"the store is opened so": nil,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -78,7 +79,7 @@ func TestStateTopics_StoreOpenedWeaker(t *testing.T) {
 	}
 }
 
-// TestStateTopics_CannotBeWeakened checks that AlterTopic cannot lower the level of a state
+// TestStateTopics_CannotBeWeakened checks that ChangeTopic cannot lower the level of a state
 // topic below that of other topics. Otherwise a marker could survive a crash and its decision
 // could be lost.
 func TestStateTopics_CannotBeWeakened(t *testing.T) {
@@ -90,7 +91,7 @@ func TestStateTopics_CannotBeWeakened(t *testing.T) {
 	transactOnce(t, s)
 	wantLevels(t, s, oncelog.DurabilityFsync)
 	for _, name := range []string{"__transaction_state", "__consumer_offsets"} {
-		if err := s.AlterTopic(t.Context(), name, weak); err != nil {
+		if err := s.ChangeTopic(t.Context(), name, replace.With(weak)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -7,13 +7,14 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/replace"
 )
 
 // Most records take a short path through Output.Send, on which the topic's rules must hold too.
 func TestOutput_RulesInTheMiddleOfABatch(t *testing.T) {
 	values := jobNames(500)
 	withPipelineBed(t, oncelog.Options{}, 1, values, func(t *testing.T, b pipelineBed) {
-		check(b.AlterTopic(t.Context(), "out", oncelog.TopicConfig{BatchBytesMax: 1000}))
+		check(b.ChangeTopic(t.Context(), "out", replace.With(oncelog.TopicConfig{BatchBytesMax: 1000})))
 		check(b.runToEnd(oncelog.PipelineOptions{}, copyRecord))
 		b.wantOutput(values...)
 	})

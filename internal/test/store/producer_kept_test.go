@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
@@ -114,7 +115,7 @@ func TestProducer_StoresBatchThatNoLongerFits(t *testing.T) {
 				for _, shift := range []time.Duration{-time.Hour, time.Hour} {
 					must(p.Send(ctx, "t", oncelog.Message{Value: []byte(large), Timestamp: time.Now().Add(shift)}))
 				}
-				succeed(t, s.AlterTopic(ctx, "t", config))
+				succeed(t, s.ChangeTopic(ctx, "t", replace.With(config)))
 				must(p.Send(ctx, "t", message("key", "last")))
 				succeed(t, p.Flush(ctx))
 				wantStoredValues(t, s, "first", large, large, "last")
@@ -138,7 +139,7 @@ func TestProducer_BatchLargerThanMappedSegment(t *testing.T) {
 	p := newProducer(t, s, oncelog.ProducerOptions{Linger: time.Hour, BatchBytes: 1 << 20})
 	large := strings.Repeat("x", 900_000)
 	must(p.Send(ctx, "t", message("", large)))
-	succeed(t, s.AlterTopic(ctx, "t", oncelog.TopicConfig{SegmentBytes: 1000}))
+	succeed(t, s.ChangeTopic(ctx, "t", replace.With(oncelog.TopicConfig{SegmentBytes: 1000})))
 	succeed(t, p.Close(ctx))
 	wantStoredValues(t, s, "first", large)
 }

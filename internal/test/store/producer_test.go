@@ -16,6 +16,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -404,7 +405,7 @@ func TestProducer_RulesOfTopic(t *testing.T) {
 		succeed(t, s.CreateTopic(t.Context(), name, oncelog.TopicConfig{}))
 		p := newProducer(t, s, oncelog.ProducerOptions{Compression: c.codec, Linger: time.Minute})
 		must(p.Send(t.Context(), name, oncelog.Message{Key: key}))
-		succeed(t, s.AlterTopic(t.Context(), name, c.config)) // The rule applies at once, although a batch is open.
+		succeed(t, s.ChangeTopic(t.Context(), name, replace.With(c.config))) // The rule applies at once, although a batch is open.
 		if _, err := p.Send(t.Context(), name, c.message); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/store/catalog"
+	"github.com/oncelog/oncelog/internal/test/replace"
 )
 
 // wantLettersIn compares the values in a topic, in any order.
@@ -162,7 +163,7 @@ func TestQueue_DefaultLetterTopicChanges(t *testing.T) {
 	check(q.Reject(ctx, tryReceive(t, q)))
 	wantIs(t, q.Close(ctx), oncelog.ErrInvalidOptions)
 	s.crash()
-	check(s.AlterTopic(ctx, "t.failed", oncelog.TopicConfig{}))
+	check(s.ChangeTopic(ctx, "t.failed", replace.With(oncelog.TopicConfig{})))
 	check(newQueue(t, s.Store, oncelog.QueueOptions{}).Close(ctx))
 	wantLettersIn(t, s.Store, "t.failed", "c")
 }
@@ -189,7 +190,7 @@ func TestQueue_DefaultLettersOnFullDisk(t *testing.T) {
 func TestQueue_DefaultLettersExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newRestartable(t, 1, oncelog.Options{})
-		check(s.AlterTopic(t.Context(), "t", oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionAge: time.Hour}))
+		check(s.ChangeTopic(t.Context(), "t", replace.With(oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionAge: time.Hour})))
 		fail := func(job string, age time.Duration) {
 			p := newProducer(t, s.Store, oncelog.ProducerOptions{})
 			must(p.SendAndWait(t.Context(), "t", oncelog.Message{Value: []byte(job)}))

@@ -13,6 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/replace"
 )
 
 // TestQueue_LargeLetters: a letter has its job and the job's headers, whatever has made the job fit into its topic.
@@ -34,7 +35,7 @@ func TestQueue_LargeLetters(t *testing.T) {
 	send(batch.CodecNone, []byte("small"))
 	send(batch.CodecGzip, bytes.Repeat([]byte("apples,"), 300_000))
 	send(batch.CodecNone, noise(batch.DefaultSizeMax-100)) // the letter's own headers do not fit
-	check(s.AlterTopic(ctx, "t", oncelog.TopicConfig{BatchBytesMax: 4 << 20}))
+	check(s.ChangeTopic(ctx, "t", replace.With(oncelog.TopicConfig{BatchBytesMax: 4 << 20})))
 	send(batch.CodecNone, noise(2<<20))
 	send(batch.CodecNone, []byte("small again"))
 	var held []*oncelog.Delivery
@@ -153,7 +154,7 @@ func TestRunPool_LetterTopicDeleted(t *testing.T) {
 // TestQueue_LettersInCompactedTopic: jobs without a key get their letters, each with another key.
 func TestQueue_LettersInCompactedTopic(t *testing.T) {
 	s, ctx := newRestartable(t, 1, oncelog.Options{}), t.Context()
-	check(s.AlterTopic(ctx, "dead", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, BatchBytesMax: 1000}))
+	check(s.ChangeTopic(ctx, "dead", replace.With(oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, BatchBytesMax: 1000})))
 	jobs := []oncelog.Message{{Value: []byte("small")}, {Key: []byte("own"), Value: []byte("keyed")}, {Value: make([]byte, 2000)}}
 	p, q := newProducer(t, s.Store, oncelog.ProducerOptions{}), newQueue(t, s.Store, oncelog.QueueOptions{DeadLetterTopic: "dead"})
 	for _, job := range jobs {

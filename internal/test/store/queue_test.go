@@ -13,6 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 )
 
@@ -151,7 +152,7 @@ func TestQueue_Records(t *testing.T) {
 func TestQueue_Compacted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStore(t, 1, oncelog.Options{})
-		check(s.AlterTopic(t.Context(), "t", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
+		check(s.ChangeTopic(t.Context(), "t", replace.With(oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact})))
 		p := newProducer(t, s, oncelog.ProducerOptions{})
 		for _, values := range [][]string{{"x1"}, {"a1", "x2", "b1", "x3"}, {"x4"}, {"x5"}} {
 			for _, v := range values {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -154,7 +155,7 @@ func TestShortRun_RetentionCanBeRaised(t *testing.T) {
 	forEachOldStore(t, func(b *oldStore) {
 		b.run(func(s *oncelog.Store) {
 			b.pass(s, 4*time.Minute)
-			check(s.AlterTopic(b.t.Context(), limited.Topic, oncelog.TopicConfig{}))
+			check(s.ChangeTopic(b.t.Context(), limited.Topic, replace.With(oncelog.TopicConfig{})))
 			b.write(s)
 		})
 		b.wantDone("compaction offsets transactions")

@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -148,7 +149,7 @@ var shortageCases = []shortageCase{
 	}},
 	{"change durability", nil, func(s *starved, ctx context.Context) error {
 		other := oncelog.DurabilityOS + oncelog.DurabilityFsync - s.o.Durability
-		if err := s.AlterTopic(ctx, "t", oncelog.TopicConfig{Durability: other}); err != nil {
+		if err := s.ChangeTopic(ctx, "t", replace.With(oncelog.TopicConfig{Durability: other})); err != nil {
 			return err
 		}
 		return s.append(ctx, partition(0), 1)
@@ -172,7 +173,7 @@ var shortageCases = []shortageCase{
 		return err
 	}},
 	{"compact", func(s *starved) {
-		check(s.AlterTopic(s.t.Context(), "t", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, SegmentBytes: 4 << 10}))
+		check(s.ChangeTopic(s.t.Context(), "t", replace.With(oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, SegmentBytes: 4 << 10})))
 		check(s.fill(s.t.Context()))
 	}, func(s *starved, ctx context.Context) error {
 		_, err := s.Compact(ctx, partition(0), oncelog.CompactOptions{})

@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -223,7 +224,7 @@ func TestStore_Concurrent(t *testing.T) {
 		allowed(s.CreateTopic(ctx, name, oncelog.TopicConfig{}))
 		_, err := s.Append(ctx, oncelog.TopicPartition{Topic: name}, recordsOf(batch.Plain, "x"), oncelog.AppendOptions{})
 		allowed(err)
-		allowed(s.AlterTopic(ctx, name, oncelog.TopicConfig{Durability: oncelog.Durability(i%2 + 1)}))
+		allowed(s.ChangeTopic(ctx, name, replace.With(oncelog.TopicConfig{Durability: oncelog.Durability(i%2 + 1)})))
 		allowed(s.AddPartitions(ctx, name, 2))
 		allowed(s.DeleteTopic(ctx, name))
 	})

@@ -17,6 +17,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -296,7 +297,7 @@ func TestTable_RemovedRecordsLeaveIndex(t *testing.T) {
 				c := stateConfig
 				c.Cleanup |= oncelog.CleanupDelete
 				c.RetentionAge = time.Hour
-				check(b.AlterTopic(t.Context(), "state", c))
+				check(b.ChangeTopic(t.Context(), "state", replace.With(c)))
 				b.setAll(20_000, "1")
 				b.set("kept", "1")
 				table := openState(t, b.Store)

@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/log"
 )
@@ -149,7 +150,7 @@ func alter(store *oncelog.Store) error {
 	if rand.IntN(2) == 0 {
 		config.Durability = oncelog.DurabilityFsync
 	}
-	return store.AlterTopic(ctx, []string{altered, moved}[rand.IntN(2)], config)
+	return store.ChangeTopic(ctx, []string{altered, moved}[rand.IntN(2)], replace.With(config))
 }
 
 // checkpoint runs one of the operations that maintenance runs periodically.

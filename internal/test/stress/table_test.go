@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/replace"
 )
 
 const (
@@ -121,9 +122,9 @@ func compact(store *oncelog.Store) error {
 	}
 	switch rand.IntN(8) {
 	case 0:
-		return store.AlterTopic(ctx, table, oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, SegmentBytes: tableConfig.SegmentBytes})
+		return store.ChangeTopic(ctx, table, replace.With(oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, SegmentBytes: tableConfig.SegmentBytes}))
 	case 1, 2, 3:
-		return store.AlterTopic(ctx, table, tableConfig)
+		return store.ChangeTopic(ctx, table, replace.With(tableConfig))
 	case 4, 5:
 		_, err := readTable(store)
 		return err
@@ -142,7 +143,7 @@ func (r *run) checkTable(store *oncelog.Store) error {
 	if _, err := store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: table}); err != nil { // ends its transaction
 		return err
 	}
-	if err := errors.Join(store.Sync(ctx), store.AlterTopic(ctx, table, tableConfig)); err != nil {
+	if err := errors.Join(store.Sync(ctx), store.ChangeTopic(ctx, table, replace.With(tableConfig))); err != nil {
 		return err
 	}
 	if _, err := store.Compact(ctx, oncelog.TopicPartition{Topic: table}, oncelog.CompactOptions{Active: true}); err != nil {

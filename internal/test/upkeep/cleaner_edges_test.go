@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
@@ -46,7 +47,7 @@ func TestPolicy_SetBackByAProgram(t *testing.T) {
 		t.Fatalf("%+v", info.Config)
 	}
 	info.Config.TombstoneAge = 0
-	must(t, r.AlterTopic(t.Context(), tp.Topic, info.Config))
+	must(t, r.ChangeTopic(t.Context(), tp.Topic, replace.With(info.Config)))
 	r.write(plain, "a=1", "a")
 	r.compact()
 	r.now.Add(1000)
@@ -65,7 +66,7 @@ func TestCompact_Extremes(t *testing.T) {
 			direct(r)
 			r.options.Compaction = oncelog.CompactionOptions{MapBytes: []int64{1024, math.MaxInt64, 0}[i], BytesPerSecond: math.MaxInt64, Interval: math.MaxInt64, Parallelism: 256}
 		})
-		must(t, r.AlterTopic(t.Context(), tp.Topic, oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, Settings: `{"oncelog":1,"configs":{"cleanup.policy":"compact",` + configs + `}}`}))
+		must(t, r.ChangeTopic(t.Context(), tp.Topic, replace.With(oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, Settings: `{"oncelog":1,"configs":{"cleanup.policy":"compact",` + configs + `}}`})))
 		r.fill(rand.New(rand.NewPCG(7, 7)), 30, 8)
 		must(t, owner.Inside(r.Store).Configure(t.Context(), oncelog.KafkaOptions{}))
 		for range 3 {
@@ -94,7 +95,7 @@ func TestCompact_KeysOfOldData(t *testing.T) {
 	raw, err := b.Finish()
 	must(t, err)
 	r.append(raw)
-	must(t, r.AlterTopic(t.Context(), tp.Topic, oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
+	must(t, r.ChangeTopic(t.Context(), tp.Topic, replace.With(oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact})))
 	r.compact()
 	r.expect(r.committed[1:])
 }
@@ -207,7 +208,7 @@ func TestPolicy_RaisedMeanwhile(t *testing.T) {
 	raising := func(r *rig, c oncelog.TopicConfig) {
 		c.Cleanup = oncelog.CleanupCompact
 		_, err := r.Compact(t.Context(), tp, oncelog.CompactOptions{Active: true, Progress: func(_, _ int64) {
-			must(t, r.AlterTopic(t.Context(), tp.Topic, c))
+			must(t, r.ChangeTopic(t.Context(), tp.Topic, replace.With(c)))
 		}})
 		if must(t, err); len(files(t, r.mem, ".cleaned")) > 0 {
 			t.Fatalf("files:%s", describe(t, r.mem))
@@ -233,7 +234,7 @@ func TestCompact_FullDevice(t *testing.T) {
 	for _, level := range []oncelog.Durability{oncelog.DurabilityFsync, oncelog.DurabilityOS} {
 		for pages, done := int64(0), false; !done; pages++ {
 			r, _ := twiceFilled(t, func(r *rig) { r.options.Durability, r.options.TailBytes = level, 1<<20 })
-			must(t, r.AlterTopic(t.Context(), tp.Topic, oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
+			must(t, r.ChangeTopic(t.Context(), tp.Topic, replace.With(oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact})))
 			r.write(plain, "before=1")
 			r.mem.SetCapacity(r.mem.Used() + pages<<12)
 			_, err := r.Compact(t.Context(), tp, oncelog.CompactOptions{})

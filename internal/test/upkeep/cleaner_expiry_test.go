@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
@@ -123,7 +124,7 @@ func TestRetention_MergedSegmentExpires(t *testing.T) {
 	}
 	config.Cleanup |= oncelog.CleanupDelete
 	config.RetentionAge = day
-	must(t, r.AlterTopic(t.Context(), tp.Topic, config))
+	must(t, r.ChangeTopic(t.Context(), tp.Topic, replace.With(config)))
 	fill("after", 28)
 	if left := r.rows("before"); len(left) > 0 {
 		t.Fatalf("%v have not expired", left)

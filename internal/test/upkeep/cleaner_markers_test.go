@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
@@ -49,7 +50,7 @@ func TestCompact_MarkerOfCommitAfterChangeOfTombstoneAge(t *testing.T) {
 	for _, c := range []struct{ after, stays time.Duration }{{30 * day, 10 * time.Minute}, {time.Minute, time.Minute}} {
 		r := newTableRig(t, oncelog.TopicConfig{})
 		r.commitAndAbort()
-		must(t, r.AlterTopic(t.Context(), tp.Topic, oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, TombstoneAge: c.after}))
+		must(t, r.ChangeTopic(t.Context(), tp.Topic, replace.With(oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, TombstoneAge: c.after})))
 		r.compact()
 		r.expectAfter(c.stays-time.Millisecond, "1-1:1mh 3-3:1mh 4-4:1 5-5:1m")
 		r.expectAfter(time.Millisecond, "3-3:1mh 4-4:1 5-5:1m")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/log"
 )
@@ -215,9 +216,9 @@ func TestCompact_PolicyChanges(t *testing.T) {
 	if _, err := r.Compact(t.Context(), tp, oncelog.CompactOptions{}); !errors.Is(err, oncelog.ErrNotCompacted) || r.status().State != "policy" {
 		t.Fatalf("%v, %+v", err, r.status())
 	}
-	must(t, r.AlterTopic(t.Context(), tp.Topic, oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact | oncelog.CleanupDelete}))
+	must(t, r.ChangeTopic(t.Context(), tp.Topic, replace.With(oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact | oncelog.CleanupDelete})))
 	r.compact()
-	must(t, r.AlterTopic(t.Context(), tp.Topic, oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete}))
+	must(t, r.ChangeTopic(t.Context(), tp.Topic, replace.With(oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete})))
 	r.expect(newest(r.committed, true))
 	must(t, r.Snapshot(t.Context(), "copy"))
 	must(t, verify(t.Context(), r.mem, "copy"))

@@ -17,6 +17,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/partition/cleaner"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -314,7 +315,7 @@ func TestCompact_Meanwhile(t *testing.T) {
 			return oncelog.ErrClosed
 		},
 		"other policy": func(r *rig) error {
-			must(t, r.AlterTopic(t.Context(), tp.Topic, oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete}))
+			must(t, r.ChangeTopic(t.Context(), tp.Topic, replace.With(oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete})))
 			return oncelog.ErrNotCompacted
 		},
 		"backup": func(r *rig) error { return r.Snapshot(t.Context(), "copy") },

@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -262,7 +263,7 @@ func TestCompact_KafkasDirectory(t *testing.T) {
 		if _, err := s.Compact(t.Context(), p, oncelog.CompactOptions{}); !errors.Is(err, oncelog.ErrNotCompacted) || status.State != "unknown" {
 			t.Fatalf("%s: %v, %+v", topic, err, status)
 		}
-		must(t, s.AlterTopic(t.Context(), topic, oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
+		must(t, s.ChangeTopic(t.Context(), topic, replace.With(oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact})))
 		res, err := s.Compact(t.Context(), p, oncelog.CompactOptions{Active: true})
 		if must(t, err); res.Rounds == 0 || len(before) == 0 || !slices.Equal(table(topic), before) {
 			t.Fatalf("%s: %+v; the table is %v, was %v", topic, res, table(topic), before)
@@ -282,7 +283,7 @@ func TestTopicConfig_Stored(t *testing.T) {
 			t.Fatalf("%+v, %v; want %+v", info.Config, err, want)
 		}
 		want = oncelog.TopicConfig{Extra: want.Extra}
-		must(t, r.AlterTopic(t.Context(), tp.Topic, want))
+		must(t, r.ChangeTopic(t.Context(), tp.Topic, replace.With(want)))
 	}
 }
 

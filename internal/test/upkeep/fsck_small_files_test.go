@@ -17,6 +17,7 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/store/kraft"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -260,10 +261,10 @@ func TestCheckpoints_LogStartBeyondTheEndIsAnErrorForReaders(t *testing.T) {
 // relaxed returns a stopped store whose topic keeps all records, and the manifest from the time of another policy.
 func relaxed(t *testing.T, policy oncelog.TopicConfig) (d *directory, old []byte) {
 	d, s := filled(t, oncelog.TopicConfig{})
-	d.ok(errors.Join(s.AlterTopic(t.Context(), d.tp.Topic, policy), s.Close(t.Context())))
+	d.ok(errors.Join(s.ChangeTopic(t.Context(), d.tp.Topic, replace.With(policy)), s.Close(t.Context())))
 	old = d.rootFile(datadir.ManifestFile)
 	s = d.open(oncelog.Options{})
-	d.ok(errors.Join(s.AlterTopic(t.Context(), d.tp.Topic, oncelog.TopicConfig{}), s.Close(t.Context())))
+	d.ok(errors.Join(s.ChangeTopic(t.Context(), d.tp.Topic, replace.With(oncelog.TopicConfig{})), s.Close(t.Context())))
 	return d, old
 }
 
@@ -308,7 +309,7 @@ func TestManifest_StartupRecordsTheRevision(t *testing.T) {
 // configure sets the policy of the topic, and the cluster id unless that is empty.
 func (d *directory) configure(policy oncelog.TopicConfig, cluster string) {
 	s := d.open(oncelog.Options{})
-	d.ok(s.AlterTopic(d.Context(), d.tp.Topic, policy))
+	d.ok(s.ChangeTopic(d.Context(), d.tp.Topic, replace.With(policy)))
 	if cluster != "" {
 		d.ok(s.SetProperty(d.Context(), kraft.ClusterProperty, cluster))
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/log/bucket"
 )
@@ -104,7 +105,7 @@ func TestBackground_SlowFailureIsNoRecovery(t *testing.T) {
 	inBackground(t, nil, func(w *world, s *store) {
 		keeping := tiered
 		keeping.LocalRetentionBytes = 1 << 30
-		check(w.t, s.AlterTopic(w.t.Context(), events.Topic, keeping))
+		check(w.t, s.ChangeTopic(w.t.Context(), events.Topic, replace.With(keeping)))
 		s.fill(3 * perSegment)
 		time.Sleep(time.Minute)
 		s.close()
@@ -120,7 +121,7 @@ func TestBackground_SlowFailureIsNoRecovery(t *testing.T) {
 			}
 		}
 		s = w.open(s.dir, o, s.values)
-		check(w.t, s.AlterTopic(w.t.Context(), events.Topic, tiered))
+		check(w.t, s.ChangeTopic(w.t.Context(), events.Topic, replace.With(tiered)))
 		time.Sleep(10 * time.Minute)
 		if n := recoveries.Load(); n > 0 {
 			w.t.Errorf("the store has reported %d recoveries, although every request has failed", n)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 )
 
@@ -98,7 +99,7 @@ func TestRetain_TurningOff(t *testing.T) {
 		t.Fatalf("paused at the local start %d: %+v", local, p)
 	}
 
-	check(t, s.AlterTopic(t.Context(), events.Topic, oncelog.TopicConfig{SegmentBytes: 1024, TierDeleteOnDisable: true}))
+	check(t, s.ChangeTopic(t.Context(), events.Topic, replace.With(oncelog.TopicConfig{SegmentBytes: 1024, TierDeleteOnDisable: true})))
 	s = s.restart()
 	w.settle(s)
 	s.has(local)
@@ -106,7 +107,7 @@ func TestRetain_TurningOff(t *testing.T) {
 		t.Fatalf("turned off: %q", w.objects())
 	}
 
-	check(t, s.AlterTopic(t.Context(), events.Topic, tiered))
+	check(t, s.ChangeTopic(t.Context(), events.Topic, replace.With(tiered)))
 	s.sync()
 	s.has(local)
 	if p := s.partition().Tier(); p.LocalStart != 9*perSegment {

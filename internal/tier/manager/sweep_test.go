@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -178,7 +179,7 @@ func TestPartitions_OneBadObjectStopsNoOther(t *testing.T) {
 				s := w.create()
 				segments := withBadTopic(s)
 				s.bucket.SetFaults(failing(op, segments, fault))
-				check(t, s.AlterTopic(t.Context(), bad.Topic, tiered))
+				check(t, s.ChangeTopic(t.Context(), bad.Topic, replace.With(tiered)))
 				for range perSegment {
 					check(t, s.addTo(bad, w.time()))
 				}
@@ -207,7 +208,7 @@ func TestPartitions_OneBadObjectStopsNoOther(t *testing.T) {
 func TestPartitions_HangingObjectStopsNoOtherRelease(t *testing.T) {
 	inBackground(t, nil, func(w *world, s *store) {
 		s.bucket.SetFaults(failing(membucket.OpGet, withBadTopic(s), membucket.Fault{Hold: membucket.Forever}))
-		check(w.t, s.AlterTopic(w.t.Context(), "bad", tiered))
+		check(w.t, s.ChangeTopic(w.t.Context(), "bad", replace.With(tiered)))
 		for round := range int64(20) {
 			s.fill(perSegment)
 			if time.Sleep(10 * time.Second); s.partition().Tier().LocalStart != round*perSegment {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/fsck"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -20,7 +21,7 @@ import (
 func (b *bed) verify() error { return rig.Directory(b.files, dir, b.now).Verified() }
 
 func (b *bed) turnOff() {
-	b.ok(b.store.AlterTopic(b.Context(), events.Topic, oncelog.TopicConfig{SegmentBytes: 1024, Cleanup: oncelog.CleanupDelete, TierDeleteOnDisable: true}))
+	b.ok(b.store.ChangeTopic(b.Context(), events.Topic, replace.With(oncelog.TopicConfig{SegmentBytes: 1024, Cleanup: oncelog.CleanupDelete, TierDeleteOnDisable: true})))
 }
 
 func reportOf(r *oncelog.RepairReport) oncelog.PartitionRepair {

@@ -14,12 +14,13 @@ import (
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/store/topicconfig"
+	"github.com/oncelog/oncelog/internal/test/replace"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 func (b *bed) turnOn() {
-	b.ok(b.store.AlterTopic(b.Context(), events.Topic, oncelog.TopicConfig{Tiered: true, SegmentBytes: 1024, LocalRetentionBytes: 2900, Cleanup: oncelog.CleanupDelete}))
+	b.ok(b.store.ChangeTopic(b.Context(), events.Topic, replace.With(oncelog.TopicConfig{Tiered: true, SegmentBytes: 1024, LocalRetentionBytes: 2900, Cleanup: oncelog.CleanupDelete})))
 }
 
 // passRounds does the background work until everything that was retired is deleted, and returns the last error.
@@ -208,7 +209,7 @@ func TestLostManifest_UploadedTopicIsNotCompacted(t *testing.T) {
 			b := lose(t)
 			b.open()
 			defer b.close()
-			err := b.store.AlterTopic(t.Context(), events.Topic, oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact})
+			err := b.store.ChangeTopic(t.Context(), events.Topic, replace.With(oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
 			if !errors.Is(err, oncelog.ErrInvalidConfig) {
 				t.Errorf("setting the policy returns %v", err)
 			}
@@ -217,7 +218,7 @@ func TestLostManifest_UploadedTopicIsNotCompacted(t *testing.T) {
 			followsDefaults := topicconfig.Settings{Configs: map[string]string{"segment.bytes": "1048576"}}
 			var config catalog.TopicConfig
 			b.ok(followsDefaults.Apply(&config, &topicconfig.Defaults{}))
-			b.ok(b.store.AlterTopic(t.Context(), events.Topic, oncelog.TopicConfig(config)))
+			b.ok(b.store.ChangeTopic(t.Context(), events.Topic, replace.With(oncelog.TopicConfig(config))))
 			err = owner.Inside(b.store).ChangeTopicDefaults(t.Context(), func(d *oncelog.TopicDefaults) error {
 				d.Cluster = map[string]string{"cleanup.policy": "compact"}
 				return nil
@@ -228,7 +229,7 @@ func TestLostManifest_UploadedTopicIsNotCompacted(t *testing.T) {
 
 			b.ok(b.store.DeleteTopic(t.Context(), events.Topic))
 			b.ok(b.store.CreateTopic(t.Context(), events.Topic, oncelog.TopicConfig{}))
-			b.ok(b.store.AlterTopic(t.Context(), events.Topic, oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
+			b.ok(b.store.ChangeTopic(t.Context(), events.Topic, replace.With(oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact})))
 		})
 	}
 }
