@@ -3,7 +3,6 @@ package log
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"flag"
 	"math/rand/v2"
 	"slices"
@@ -176,38 +175,4 @@ func (b *bed) producers() []producerstate.Info {
 	}
 	slices.SortFunc(all, func(x, y producerstate.Info) int { return cmp.Compare(x.Producer.ID, y.Producer.ID) })
 	return all
-}
-
-// TestRegions reads the raw bytes of a log through pinned regions while its segments are
-// deleted.
-func TestRegions(t *testing.T) {
-	b := newDirectBed(t, Config{SegmentBytes: 2000, Delete: true, RetentionBytes: 1})
-	for range 50 {
-		b.append(plain(3, "value"))
-	}
-	want := b.raw()
-	regions, err := b.l.Regions(0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if n, err := b.l.Retain(context.Background()); err != nil || n < 2 {
-		t.Fatalf("retention removed %d segments, %v", n, err)
-	}
-	var got []byte
-	for _, r := range regions {
-		part := make([]byte, r.Bytes)
-		if _, err := r.ReadAt(part, 0); err != nil {
-			t.Fatal(err)
-		}
-		got = append(got, part...)
-		if err := r.Release(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if !bytes.Equal(got, want) {
-		t.Fatalf("regions hold %d bytes, the log %d", len(got), len(want))
-	}
-	if _, err := b.l.Regions(0); err == nil {
-		t.Fatal("a region of deleted records was handed out")
-	}
 }

@@ -64,7 +64,7 @@ func TestFetched_SecondCloseLeavesLaterReads(t *testing.T) {
 func TestRegion_SecondRelease(t *testing.T) {
 	b := newBed(t, Config{})
 	b.append(plain(1, "a"))
-	regions, err := b.l.Regions(0)
+	regions, err := pin(b.l.view.Load().segments, 0)
 	b.ok(err)
 	r, copied := regions[0], *regions[0]
 	b.ok(errors.Join(r.Release(), r.Release(), copied.Release()))

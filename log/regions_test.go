@@ -1,7 +1,6 @@
 package log
 
 import (
-	"errors"
 	"io"
 	"sync"
 	"testing"
@@ -12,7 +11,7 @@ func TestRegion_ReadAt(t *testing.T) {
 	b := newBed(t, Config{})
 	b.append(plain(3, "x"))
 	b.append(plain(1, "y"))
-	regions, err := b.l.Regions(3)
+	regions, err := pin(b.l.view.Load().segments, 3)
 	if err != nil || len(regions) != 1 {
 		t.Fatal(regions, err)
 	}
@@ -81,12 +80,5 @@ func lookUp(t *testing.T, l *Log) {
 	}
 	if _, err := l.Aborted(0, 1<<40); err != nil {
 		t.Errorf("aborted: %v", err)
-	}
-	regions, err := l.Regions(l.Frontiers().LogStart)
-	if err != nil && !errors.Is(err, ErrOffsetOutOfRange) {
-		t.Errorf("regions: %v", err)
-	}
-	for _, r := range regions {
-		_ = r.Release()
 	}
 }

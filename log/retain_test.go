@@ -358,7 +358,7 @@ func TestDeleteRecords_PinnedSegment(t *testing.T) {
 	m := newMachine(t, small)
 	m.ok(m.appendMany(40))
 	m.ok(m.maintain())
-	regions, err := m.l.Regions(0)
+	regions, err := pin(m.l.view.Load().segments, 0)
 	m.ok(err)
 	whole := m.names(".log")
 	content := m.read(whole[0])

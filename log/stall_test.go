@@ -26,7 +26,9 @@ func TestStalled(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := newDirectBed(t, Config{})
 				b.append(plain(1, "first"))
-				defer b.l.Subscribe(FrontierHighWatermark, 10, make(chan struct{}, 1))() // a reader that waits for new records does not count
+				var reader Watch // a reader that waits for new records does not count
+				reader.Start(b.l, FrontierHighWatermark, b.l.Frontiers().HighWatermark, make(chan int, 1), 0)
+				defer reader.Stop()
 				release := keep(b.l)
 				result := ended(t, context.Background(), b.l)
 				if err := result(); err != nil {

@@ -9,14 +9,15 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/wal"
 )
 
-// TestSubscribe_CancelTwice: the second cancel does not remove the next user of the
+// TestWatch_StopTwice: the second Stop does not remove the next user of the
 // waiter's place in the list.
-func TestSubscribe_CancelTwice(t *testing.T) {
+func TestWatch_StopTwice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, Config{})
-		cancel := b.l.Subscribe(FrontierHighWatermark, 1, make(chan struct{}, 1))
-		cancel()
-		cancel()
+		var w Watch
+		w.Start(b.l, FrontierHighWatermark, 0, make(chan int, 1), 0)
+		w.Stop()
+		w.Stop()
 		done := make(chan error, 1)
 		go func() { done <- b.l.Wait(t.Context(), FrontierHighWatermark, 1) }()
 		synctest.Wait()

@@ -35,18 +35,3 @@ func (w *Watch) Stop() {
 		l.front.Remove(&w.waiter)
 	}
 }
-
-// Subscribe sends a value to ready once the frontier f has reached offset, and when the log is closed. The
-// value may arrive before Subscribe returns, and sometimes without a reason, so check the frontier afterwards.
-// The send never blocks. One channel with a capacity of 1 can serve many logs, so that a reader of many
-// partitions waits in one place.
-//
-// Call cancel to end the subscription. It is safe to call it more than once.
-func (l *Log) Subscribe(f Frontier, offset int64, ready chan struct{}) (cancel func()) {
-	w := &frontier.Waiter{Kind: frontier.Kind(f), Offset: offset, Ready: ready}
-	l.front.Add(w)
-	if l.Frontiers().Of(f) >= offset || l.life.is(stageClosed) {
-		w.Notify()
-	}
-	return func() { l.front.Remove(w) }
-}

@@ -153,8 +153,10 @@ func TestSubscribe_LogEndBeforeFlush(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ready := make(chan struct{}, 1)
-	defer l.Subscribe(log.FrontierLogEnd, 1, ready)()
+	ready := make(chan int, 1)
+	var watch log.Watch
+	watch.Start(l, log.FrontierLogEnd, 0, ready, 0)
+	defer watch.Stop()
 	if _, err := s.Append(t.Context(), partition(0), oneRecord(t), oncelog.AppendOptions{NoWait: true}); err != nil {
 		t.Fatal(err)
 	}
