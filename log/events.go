@@ -8,57 +8,51 @@ import (
 	"github.com/oncelog/oncelog/internal/storage"
 )
 
-// Event reports something that an operator or the program may want to know. The fields that do not apply to its
-// kind are zero. A store passes it on as an oncelog.Event, which has more fields.
-type Event struct {
-	Kind      EventKind
-	Partition TopicPartition
-	File      string
-	// From and To are the offsets that the event concerns, without To. They are equal if only the first offset
-	// is known.
-	From, To int64
-	Bytes    int64
-	Count    int
-	// ValidAfter is set if complete batches follow the damage in a removed tail.
-	ValidAfter bool
-	// Unacknowledged is set if a removed tail has only appends that the crash interrupted, so that nothing
-	// is lost. A store erases File together with removed records.
-	Unacknowledged bool
-	Err            error
-}
+// Event reports something that an operator or the program may want to know, and prints as a sentence. The fields that
+// do not apply to its kind are zero. It is the same type as oncelog.Event, and only a store sets Group, Total, WaitsFor
+// and Waited.
+//
+//	Kind           EventKind
+//	Partition      TopicPartition
+//	File           string
+//	From, To       int64 // the offsets that it concerns, without To; equal if only the first is known
+//	Bytes          int64
+//	Count          int
+//	ValidAfter     bool // complete batches follow the damage in a removed tail
+//	Unacknowledged bool // a removed tail has only appends that the crash interrupted, so nothing is lost
+//	Err            error
+type Event = storage.Event
 
 // EventKind is the kind of an Event.
-type EventKind uint8
+type EventKind = storage.EventKind
 
 // These are the kinds of events.
 const (
 	// EventRecovered reports that the log was recovered after an unclean stop.
-	EventRecovered = EventKind(storage.EventRecovered)
+	EventRecovered = storage.EventRecovered
 	// EventTailCut reports that a torn tail was removed. File is its copy, or "" if there is none.
-	EventTailCut = EventKind(storage.EventTailCut)
+	EventTailCut = storage.EventTailCut
 	// EventIndexRebuilt reports that an index could not be used, and was rebuilt.
-	EventIndexRebuilt = EventKind(storage.EventIndexRebuilt)
+	EventIndexRebuilt = storage.EventIndexRebuilt
 	// EventSnapshotBad reports that a producer snapshot could not be used, and was ignored.
-	EventSnapshotBad = EventKind(storage.EventSnapshotBad)
+	EventSnapshotBad = storage.EventSnapshotBad
 	// EventProducerStateLost reports that the state of earlier producers is unknown, because there is no
 	// producer snapshot and the start of the log is missing.
-	EventProducerStateLost = EventKind(storage.EventProducerStateLost)
+	EventProducerStateLost = storage.EventProducerStateLost
 	// EventLatched reports that an I/O error has disabled appends.
-	EventLatched = EventKind(storage.EventLatched)
+	EventLatched = storage.EventLatched
 	// EventNoSpace reports that the disk is full. It occurs once for each shortage.
-	EventNoSpace = EventKind(storage.EventNoSpace)
+	EventNoSpace = storage.EventNoSpace
 	// EventSegmentsDeleted reports that retention or DeleteRecords has removed segments.
-	EventSegmentsDeleted = EventKind(storage.EventSegmentsDeleted)
+	EventSegmentsDeleted = storage.EventSegmentsDeleted
 	// EventProducersExpired reports that the state of Count idle producers was removed.
-	EventProducersExpired = EventKind(storage.EventProducersExpired)
+	EventProducersExpired = storage.EventProducersExpired
 	// EventPointBeyondEnd reports that the recorded recovery point is beyond the log end.
-	EventPointBeyondEnd = EventKind(storage.EventPointBeyondEnd)
+	EventPointBeyondEnd = storage.EventPointBeyondEnd
 	// EventTransactionCut reports that DeleteRecords has removed records of Count ongoing transactions, between
 	// the offsets From and To.
-	EventTransactionCut = EventKind(storage.EventTransactionCut)
+	EventTransactionCut = storage.EventTransactionCut
 )
-
-func (k EventKind) String() string { return storage.EventKind(k).String() }
 
 // outbox has the events until they can be reported.
 type outbox struct {
@@ -99,8 +93,7 @@ func (l *Log) deliver() {
 	l.outbox.events = nil
 	l.outbox.mu.Unlock()
 	for _, e := range events {
-		eventlog.Write(l.o.Logger, storage.Event{Kind: storage.EventKind(e.Kind), Partition: e.Partition, File: e.File, From: e.From, To: e.To,
-			Bytes: e.Bytes, Count: e.Count, ValidAfter: e.ValidAfter, Unacknowledged: e.Unacknowledged, Err: e.Err})
+		eventlog.Write(l.o.Logger, e)
 		if l.o.Events != nil {
 			l.o.Events(e)
 		}

@@ -143,11 +143,9 @@ func (c *Catalog) logEvent(e log.Event) {
 	if c.member != nil && e.Kind == log.EventLatched { // opening again cuts the log, and its entries are applied again
 		_ = c.member.fail(e.Err)
 	}
-	if c.o.Events == nil {
-		return
+	if c.o.Events != nil {
+		c.o.Events(e)
 	}
-	c.o.Events(Event{Kind: storage.EventKind(e.Kind), Partition: e.Partition, File: e.File, From: e.From, To: e.To,
-		Bytes: e.Bytes, Count: e.Count, ValidAfter: e.ValidAfter, Unacknowledged: e.Unacknowledged, Err: e.Err})
 }
 
 // Report reports an event on behalf of a package that uses the catalog.
