@@ -329,7 +329,7 @@ func TestServer_OnlyOnRequest(t *testing.T) {
 		"--server " + b.Addr() + " append": "bench produce --server",
 		"suite --server=" + b.Addr():       "'oncelog bench --server",
 		"append --bogus":                   "--bogus",
-		"produce --level os":               "--level",
+		"produce --durability os":          "--durability",
 		"produce --dir .":                  "--dir",
 		"consume --writers 2":              "--writers",
 		"latency --size 4":                 "--size is 4, want 8 to",

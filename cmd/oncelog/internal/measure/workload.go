@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/oncelog/oncelog/bench"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
@@ -311,20 +310,14 @@ func writerFlags(cmd *cobra.Command, c *bench.Config) {
 	durabilityFlag(cmd, c)
 }
 
-// durabilityFlag adds the flag --durability, which can also be spelled --level.
+// durabilityFlag adds the flag --durability.
 func durabilityFlag(cmd *cobra.Command, c *bench.Config) {
 	usual := "fsync"
 	if c.Workload == bench.Dedup {
 		usual = "os"
 	}
-	cmd.Flags().StringVar(&c.Level, "durability", "", "os or fsync (default "+usual+"); --level is another name for this flag")
+	cmd.Flags().StringVar(&c.Level, "durability", "", "os or fsync (default "+usual+")")
 	ui.CompleteChoices(cmd, "durability", "fsync", "os")
-	cmd.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-		if name == "level" {
-			return "durability"
-		}
-		return pflag.NormalizedName(name)
-	})
 }
 
 func newBenchWorkloadCommand(w benchWorkload) *cobra.Command {
