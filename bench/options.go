@@ -21,7 +21,7 @@ type options []option
 var switches = []string{"direct", "timed", "offsets"}
 
 // flagNames has the options whose flag is spelled differently from the name of a result.
-var flagNames = map[string]string{"level": "durability", "flush": "flush-every"}
+var flagNames = map[string]string{"level": "durability", "flush": "flush-every", "codec": "compression"}
 
 // splitName returns the kind of work and the options in the name of a result.
 func splitName(name string) (work string, found options) {

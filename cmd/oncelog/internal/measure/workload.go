@@ -19,7 +19,7 @@ type benchWorkload struct {
 }
 
 // seriesFlags take a series, in the workloads that have them.
-var seriesFlags = []string{"durability", "compression", "codec", "size", "batch", "partitions", "writers", "readers",
+var seriesFlags = []string{"durability", "compression", "size", "batch", "partitions", "writers", "readers",
 	"producers", "groups", "transactions", "records", "keys", "rate"}
 
 var benchWorkloads = []benchWorkload{
@@ -257,12 +257,12 @@ Without compression, it also measures a plain copy of the log, the cleaner's
 disk reads and writes alone, and the effect of compaction on appends to another
 topic with fsync durability.`,
 		more: `  # one small case
-  oncelog bench compaction --records 1000000 --keys 10000 --codec zstd`,
+  oncelog bench compaction --records 1000000 --keys 10000 --compression zstd`,
 		flags: func(cmd *cobra.Command, c *bench.Config) {
 			f := cmd.Flags()
 			f.IntVar(&c.Records, "records", 0, "records of the changelog (default 10000000)")
 			f.IntVar(&c.Keys, "keys", 0, "number of keys (default 1 % of the records, then 50 %)")
-			f.StringVar(&c.Codec, "codec", "", "none, gzip, snappy, lz4 or zstd (default none, and then lz4)")
+			f.StringVar(&c.Codec, "compression", "", "none, gzip, snappy, lz4 or zstd (default none, and then lz4)")
 			f.Var(ui.IntSizeFlag{Size: &c.RecordBytes}, "size", "size of a record's value (default 100)")
 			f.IntVar(&c.RecordsPerBatch, "batch", 0, "records per batch (default 100)")
 			f.Var(ui.SizeFlag{Size: &c.SegmentBytes}, "segment", "size of a segment (default 64MiB)")
