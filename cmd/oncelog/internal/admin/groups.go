@@ -59,9 +59,7 @@ type partitionLag struct {
 // topicLag is how far a group is behind in the partitions of one topic.
 type topicLag struct {
 	lagSum
-	Known     bool  // the lag of one partition at least
-	Stable    int64 // Lag without Held, in the partitions with a committed offset
-	Committed bool  // the group has an offset in one partition at least
+	Known bool // the lag of one partition at least
 }
 
 // groupsMax limits the groups of a survey: those with members come first.
@@ -162,9 +160,6 @@ func (s *surveyor) sumLags(status brokerstatus.Group, lags []partitionLag) group
 		g.add(l.lagSum)
 		t.add(l.lagSum)
 		t.Known = t.Known || l.Unknown == 0
-		if l.Readable && l.Offset >= 0 && !status.Share {
-			t.Stable, t.Committed = t.Stable+l.Lag-l.Held, true
-		}
 		g.ByTopic[l.Partition.Topic] = t
 	}
 	return g

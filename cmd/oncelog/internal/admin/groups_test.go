@@ -35,7 +35,7 @@ func TestLag_OneDefinition(t *testing.T) {
 		must(t, b.client(append(protocol, kgo.ConsumerGroup(group), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())...).PollFetches(t.Context()).Err())
 	}
 	page, metrics := b.want("/", http.StatusOK), b.want("/metrics", http.StatusOK,
-		`oncelog_group_lag{group="at-transaction",topic="orders"} 0`, `oncelog_group_lag_unknown_partitions{group="beyond"} 1`)
+		`oncelog_group_lag_offsets{group="at-transaction",topic="orders"} 4`, `oncelog_group_lag_unknown_partitions{group="beyond"} 1`)
 	b.want("/groups/deleted", http.StatusOK, ">1 deleted unread<")
 	for group, want := range map[string]string{"behind": "7", "at-transaction": "4", "in-transaction": "2", "at-end": "0", "deleted": "8", "beyond": "",
 		"classic-member": "8", "consumer-member": "8"} {

@@ -221,7 +221,6 @@ func (e exposition) topics(all []topicState) (omitted int) {
 func (e exposition) groups(s *survey) (omitted int) {
 	lag := e.family("oncelog_group_lag_offsets", gauge, "Lag of a group: offsets from its committed offsets to the high watermarks, over all partitions of a topic. For a share group it is the backlog.", "group", "topic")
 	unknown := e.family("oncelog_group_lag_unknown_partitions", gauge, "Partitions in which the lag of a group is not known: they cannot be read, or the committed offset is beyond their end.", "group")
-	stable := e.family("oncelog_group_lag", gauge, "Offsets from the committed offsets of a group to the last stable offsets. It omits what waits behind an ongoing transaction, so prefer oncelog_group_lag_offsets.", "group", "topic")
 	members := e.family("oncelog_group_members", gauge, "Members of a group. In a cluster only the leader knows them.", "group")
 	deliveries := e.deliveries()
 	shown, left := head(s.Groups, groupSeriesMax), lagSeriesMax
@@ -238,9 +237,6 @@ func (e exposition) groups(s *survey) (omitted int) {
 			}
 			if g.Share && !s.Follows() {
 				deliveries(t.lagSum, g.Name, topic)
-			}
-			if t.Committed {
-				stable(float64(t.Stable), g.Name, topic)
 			}
 		}
 		if left -= len(topics.Rows); topics.More > 0 {

@@ -75,7 +75,7 @@ func TestServe_Admin(t *testing.T) {
 		t.Errorf("health: %d %q", status, text)
 	}
 	status, text := get(t, "http://"+address+"/metrics")
-	for _, want := range []string{`oncelog_group_lag{group="billing",topic="orders"} 2`, `oncelog_request_duration_seconds_count{api="Produce"} 3`, "oncelog_connections ", "go_goroutines "} {
+	for _, want := range []string{`oncelog_group_lag_offsets{group="billing",topic="orders"} 2`, `oncelog_request_duration_seconds_count{api="Produce"} 3`, "oncelog_connections ", "go_goroutines "} {
 		if !strings.Contains(text, "\n"+want) {
 			t.Errorf("metrics, status %d, lack %s:\n%s", status, want, text)
 		}
