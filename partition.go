@@ -273,15 +273,6 @@ func (p *Partition) DeleteRecords(ctx context.Context, offset int64) (start int6
 	return l.DeleteRecords(ctx, offset)
 }
 
-// Truncate removes the records from offset on, which must not be below the high watermark.
-func (p *Partition) Truncate(ctx context.Context, offset int64) error {
-	l, err := p.writable()
-	if err != nil {
-		return err
-	}
-	return l.Truncate(ctx, offset)
-}
-
 // Metrics returns the counters of the partition since it was opened, and its sizes.
 func (p *Partition) Metrics() (log.Metrics, error) {
 	l, err := p.readable()

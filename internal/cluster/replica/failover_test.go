@@ -232,7 +232,7 @@ func TestFollower_RefusesWrites(t *testing.T) {
 			} {
 				wantError(err, oncelog.ErrNotLeader)
 			}
-			for _, err := range []error{p.Truncate(ctx, 2), l.BeginEpoch(9), second(l.AppendReplica(ctx, c.record("", "v", 0), log.ReplicaOptions{})), f.Close(ctx)} {
+			for _, err := range []error{l.Truncate(ctx, 2), l.BeginEpoch(9), second(l.AppendReplica(ctx, c.record("", "v", 0), log.ReplicaOptions{})), f.Close(ctx)} {
 				wantError(err, oncelog.ErrOwned)
 			}
 			want(len(c.entries) == entries && len(committed(f, t0)) == 2, "something was written")

@@ -85,9 +85,25 @@ func (s *store) open() {
 	}
 	s.store = opened
 	for i, p := range s.h.partitions {
-		p.api, err = opened.Find(dataPartition(i))
+		found, err := opened.Find(dataPartition(i))
 		s.h.must("Find", err)
+		p.api = storeAPI{found, opened, dataPartition(i)}
 	}
+}
+
+// storeAPI adds truncation to the partition of a store.
+type storeAPI struct {
+	*oncelog.Partition
+	store *oncelog.Store
+	name  oncelog.TopicPartition
+}
+
+func (a storeAPI) Truncate(ctx context.Context, offset int64) error {
+	l, err := owner.Inside(a.store).Log(a.name)
+	if err != nil {
+		return err
+	}
+	return l.Truncate(ctx, offset)
 }
 
 func (s *store) close(ctx context.Context) error { return s.store.Close(ctx) }

@@ -324,11 +324,7 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 		b.store.DeleteRecords(ctx, []oncelog.Deletion{{Partition: b.at, Below: 1}})
 	},
 	"Partition.DeleteRecords": func(ctx context.Context, b *hungBed) { _, _ = b.partition.DeleteRecords(ctx, 1) },
-	"Partition.Truncate": func(ctx context.Context, b *hungBed) {
-		a, _ := b.partition.Append(ctx, recordsOf(batch.Plain, "x"), oncelog.AppendOptions{NoWait: true})
-		_ = b.partition.Truncate(ctx, a.BaseOffset)
-	},
-	"Partition.Wait": func(ctx context.Context, b *hungBed) { _ = b.partition.Wait(ctx, log.FrontierDurable, b.next+1) },
+	"Partition.Wait":          func(ctx context.Context, b *hungBed) { _ = b.partition.Wait(ctx, log.FrontierDurable, b.next+1) },
 
 	"Coordinator.Abort": func(ctx context.Context, b *hungBed) { _ = b.store.Transactions().Abort(ctx, "id") },
 	"Coordinator.AddOffsets": func(ctx context.Context, b *hungBed) {
