@@ -12,7 +12,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/logdir"
 	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -129,23 +128,6 @@ func TestOpen_ReplacedLogLeavesFilesAlone(t *testing.T) {
 		t.ok(next.Check(t.Context()))
 		t.close(next)
 		t.ok(failed.Abandon())
-	})
-}
-
-func TestRecover_RefusesOutdatedPlan(t *testing.T) {
-	eachOpener(t, func(t *lone) {
-		writer := t.fill(t.open(), 3)
-		before := t.files()
-		late, err := loadLog(Options{FS: t.mem, Dir: "d"})
-		t.ok(err)
-		if !maps.Equal(t.files(), before) {
-			t.Error("Load has changed files")
-		}
-		t.ok(t.fill(writer, 5).Abandon())
-		if _, err := owner.Inside(late).Recover(t.Context()); !errors.Is(err, ErrLocked) {
-			t.Errorf("Recover after another writer's appends: %v", err)
-		}
-		t.want(t.open(), 0, 5)
 	})
 }
 

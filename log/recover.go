@@ -19,8 +19,8 @@ import (
 // after a failed flush the page cache can show bytes that the disk does not have. If Recover is interrupted,
 // the next Load and Recover repeat it. A host that keeps the points should then record the result of Points.
 //
-// Recover locks the directory until Close or Abandon. It returns ErrLocked if another writer has the directory
-// or has changed the log since Load. It refuses the partitions of a store as Open does.
+// Recover locks the directory until Close or Abandon. It returns ErrLocked if another writer has the directory.
+// It refuses the partitions of a store as Open does.
 func (in inside) Recover(ctx context.Context) (loghost.Recovery, error) {
 	return finished(ctx, in.Of, func() (loghost.Recovery, error) { return in.Of.recover(ctx) })
 }

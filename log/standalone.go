@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"weak"
 
-	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/logdir"
 	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
@@ -197,8 +196,8 @@ func (l *Log) unlockAfterFailure() error {
 	return l.alone.release()
 }
 
-// errChanged is the error of a recovery or a repair whose plan is outdated.
-var errChanged = fmt.Errorf("%w: another writer has changed the log since it was read; load it or plan its repair again", ErrLocked)
+// errChanged is the error of a repair whose plan is outdated.
+var errChanged = fmt.Errorf("%w: another writer has changed the log since it was read; plan its repair again", ErrLocked)
 
 // checkAsPlanned returns errChanged unless the log has these points, and fsys shows these segments.
 func (o *Options) checkAsPlanned(fsys vfs.FS, points Points, planned *segment.Listing) error {
@@ -217,64 +216,17 @@ func (o *Options) checkAsPlanned(fsys vfs.FS, points Points, planned *segment.Li
 	return nil
 }
 
-// lockDir locks the directory before the first change. Load could not do that, because it changes nothing, so the
-// plan must be checked against the files.
+// lockDir locks the directory before the first change, unless Open or a store has done that. Nothing else may have
+// written the log since Load.
 func (p *loader) lockDir() error {
-	l := p.log
-	if l.alone.lock != nil || p.given.isInStore() {
+	if p.log.alone.lock != nil || p.given.isInStore() {
 		return nil
 	}
 	lock, err := p.given.lockDir()
-	if err != nil {
-		return err
-	}
-	err = p.checkUnchanged()
-	if err == nil { // Another writer may have created the file, even if it has changed nothing else.
-		_, p.pointsFile, err = p.given.storedSource()
-	}
-	if err != nil {
-		return errors.Join(err, lock.Release())
-	}
-	l.holdLock(lock)
-	return nil
-}
-
-// checkUnchanged returns an error if another writer has changed the points, the segments or the log end since Load.
-func (p *loader) checkUnchanged() error {
-	if err := p.given.checkAsPlanned(p.source.View(p.pieces), p.source.Points, p.plan.Listing); err != nil {
-		return err
-	}
-	// Appends to allocated space change neither. The log is read again only if there are bytes after its end.
-	if unwritten, err := p.endsUnwritten(); unwritten || err != nil {
-		return err
-	}
-	over, err := p.source.Overlay()
-	if err != nil {
-		return err
-	}
-	now, err := logscan.NewPlan(&over, logscan.PlanOptions{IndexIntervalBytes: p.given.Config.IndexIntervalBytes})
-	if err == nil && (now.Offset != p.plan.Offset || len(now.Cuts) != len(p.plan.Cuts)) {
-		return errChanged
+	if err == nil {
+		p.log.holdLock(lock)
 	}
 	return err
-}
-
-// endsUnwritten reports whether there is no batch at any place where recovery would cut a file.
-func (p *loader) endsUnwritten() (bool, error) {
-	for _, c := range p.plan.Cuts {
-		if !c.Zeros || len(p.pieces) > 0 {
-			return false, nil
-		}
-		f, err := p.source.FS.Open(c.Files.Paths[segment.KindLog])
-		if err != nil {
-			return false, err
-		}
-		zeros, err := logscan.OnlyZeros(f, c.Pos, min(c.Pos+batch.HeaderSize, c.Files.Size))
-		if err = errors.Join(err, f.Close()); err != nil || !zeros {
-			return false, err
-		}
-	}
-	return true, nil
 }
 
 // isAsClosed reports whether the stored points show that the log was closed, and nothing was added since.
