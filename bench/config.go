@@ -404,8 +404,6 @@ func onOrOff(on bool) string {
 
 // SizeText formats a number of bytes: in KiB, MiB or GiB if it is a multiple of that
 // unit, otherwise in bytes.
-//
-// Deprecated: only the command needs this.
 func SizeText(size int64) string {
 	for _, u := range []struct {
 		shift int

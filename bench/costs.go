@@ -24,8 +24,6 @@ const (
 
 // CostNames has the costs that Scale measures, with their names in words, in the order in
 // which a table shows them.
-//
-// Deprecated: only the command needs this.
 func CostNames() []CostName {
 	return []CostName{
 		{costTime, "time"}, {costProcessor, "processor"}, {costAllocs, "allocations"}, {costAllocated, "allocated"}, {costHeld, "held"},
