@@ -52,7 +52,7 @@ test: ## the quick tests of every package of the product, or all tests of some: 
 test-ci: ## all tests, including the simulators; the longest try a sample of their cases: PKG=packages
 	@GO="$(GO)" ./scripts/test.sh sampled "$(TAGS)" $(PKG)
 
-lint: vet tidy ## gofmt, vet, go.mod, import order, the patches of seeded bugs, and the compatibility of the exported API
+lint: vet tidy ## gofmt, vet, go.mod, import order, the patches of seeded bugs, and the listings of the exported API
 	$(GO) test -vet=off -tags $(TAGS) -count=1 ./internal/test/lint
 
 race: ## all tests under the race detector, and those of the write path again with 64 processors
@@ -70,8 +70,8 @@ bench: ## benchmarks, for benchstat: BENCH=regexp COUNT=n BENCHTIME=t PKG=packag
 docs: ## regenerate the reference pages and the README's results; make test-ci fails if they are stale
 	$(GO) test -vet=off -tags $(TAGS) -count=1 -run '^TestReference$$' ./cmd/oncelog -docs
 
-api: ## add new exported names to the listings that keep the API compatible
-	$(GO) test -count=1 -run '^TestAPI_Compatible$$' ./internal/test/lint -api
+api: ## write the listings of the exported API anew; make lint fails if they differ from it
+	$(GO) test -count=1 -run '^TestAPI_Listed$$' ./internal/test/lint -api
 
 costs: ## rewrite the counts of work in internal/test/costs/costs.txt; make test-ci fails if they are stale
 	$(GO) test -vet=off -tags $(TAGS) -count=1 -timeout 30m -run '^TestCosts$$' ./internal/test/costs -costs.update

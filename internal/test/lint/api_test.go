@@ -20,11 +20,11 @@ import (
 	"testing"
 )
 
-var updateAPI = flag.Bool("api", false, "add new entries to the listings of the exported API")
+var updateAPI = flag.Bool("api", false, "write the listings of the exported API anew")
 
 // public lists the packages whose exported API is promised. Where a type has several
 // names, an entry uses that of the first of them.
-var public = []string{"", "batch", "index", "log", "txn", "bench", "log/bucket", "log/bucket/s3bucket", "broker/errorcode", "broker", "broker/brokertest", "cluster", "txn/sqltx"}
+var public = []string{"", "batch", "index", "log", "txn", "log/bucket", "log/bucket/s3bucket", "broker/errorcode", "broker", "broker/brokertest", "cluster", "txn/sqltx"}
 
 // apiFile returns the listing of a public package.
 func apiFile(pkg string) string {
@@ -34,27 +34,30 @@ func apiFile(pkg string) string {
 	return filepath.Join("testdata", "api", pkg+".txt")
 }
 
-// TestAPI_Compatible fails if an entry of a listing is not in the exported API any more:
-// programs that were written against an earlier release would not compile.
-func TestAPI_Compatible(t *testing.T) {
+// TestAPI_Listed fails for any difference between the exported API and its listings, so that each change of the API
+// is a decision.
+func TestAPI_Listed(t *testing.T) {
 	a := loadAPI(t)
 	for _, pkg := range public {
-		listed, err := os.ReadFile(apiFile(pkg))
-		if err != nil && !*updateAPI {
-			t.Fatal(err)
-		}
-		now := a.entries(pkg)
+		now := slices.Sorted(slices.Values(a.entries(pkg)))
 		if *updateAPI {
-			all := slices.Concat(strings.Split(strings.TrimSpace(string(listed)), "\n"), now)
-			slices.Sort(all)
-			content := strings.TrimSpace(strings.Join(slices.Compact(all), "\n")) + "\n"
-			if err := os.WriteFile(apiFile(pkg), []byte(content), 0o644); err != nil {
+			if err := os.WriteFile(apiFile(pkg), []byte(strings.Join(now, "\n")+"\n"), 0o644); err != nil {
 				t.Fatal(err)
 			}
 		}
-		for line := range strings.Lines(string(listed)) {
-			if line = strings.TrimSpace(line); !slices.Contains(now, line) {
-				t.Errorf("package %q: gone or changed: %s\nKeep it, deprecated if there is a better one.", pkg, line)
+		content, err := os.ReadFile(apiFile(pkg))
+		if err != nil {
+			t.Fatal(err)
+		}
+		listed := strings.Split(strings.TrimSpace(string(content)), "\n")
+		for _, line := range listed {
+			if !slices.Contains(now, line) {
+				t.Errorf("package %q: gone or changed: %s\nIf users gain by that, put the upgrade step into the changelog, and run \"make api\".", pkg, line)
+			}
+		}
+		for _, line := range now {
+			if !slices.Contains(listed, line) {
+				t.Errorf("package %q: new: %s\nIf users need it, run \"make api\". Otherwise put it behind owner.Inside.", pkg, line)
 			}
 		}
 	}
@@ -163,14 +166,9 @@ func unnamed(t *types.Tuple) *types.Tuple {
 	return types.NewTuple(list...)
 }
 
-// entries lists what a package exports, a line each, but for what takes types that
-// programs cannot name.
+// entries lists what a package exports, a line each.
 func (a *api) entries(pkg string) (list []string) {
-	add := func(format string, args ...any) {
-		if line := fmt.Sprintf(format, args...); !strings.Contains(line, module+"/internal/") {
-			list = append(list, line)
-		}
-	}
+	add := func(format string, args ...any) { list = append(list, fmt.Sprintf(format, args...)) }
 	scope := a.packages[pkg].Scope()
 	for _, name := range scope.Names() {
 		o := scope.Lookup(name)

@@ -7,8 +7,8 @@
 // Each rule is a function that returns the complaints about a parsed file, and has its
 // own test cases.
 //
-// TestAPI_Compatible keeps the exported API of the public packages compatible: each entry
-// of the listings in testdata/api must still exist. "make api" adds new ones.
+// TestAPI_Listed fails for any difference between the exported API of the public packages and
+// the listings in testdata/api. "make api" writes them anew.
 //
 // The tests TestDocuments* check the links of all documents, and the manual's commands of make and go.
 //
