@@ -15,6 +15,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -169,7 +170,7 @@ func (c *child) transact(ctx context.Context, writer int, id int64) error {
 }
 
 func (c *child) sendTransactional(ctx context.Context, writer int, tp topic.Partition, b batch.Batch, d log.Durability) error {
-	l, err := c.store.Partition(tp)
+	l, err := owner.Inside(c.store).Log(tp)
 	if err != nil {
 		return err
 	}
@@ -188,7 +189,7 @@ func (c *child) sendTransactional(ctx context.Context, writer int, tp topic.Part
 }
 
 func (c *child) mark(ctx context.Context, writer int, tp topic.Partition, producer batch.Producer, commit bool) error {
-	l, err := c.store.Partition(tp)
+	l, err := owner.Inside(c.store).Log(tp)
 	if err != nil {
 		return err
 	}

@@ -161,7 +161,7 @@ func (s *compaction) appendPart(t *testing.T, round int) {
 		}
 	}
 	for _, c := range s.copies {
-		l, err := store.Log(c.Partition)
+		l, err := owner.Inside(store).Log(c.Partition)
 		must(t, err)
 		for _, b := range parts[c.Index] {
 			b.Stamp(b.BaseOffset(), max(l.EpochFor(b.BaseOffset()), 0))

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/log"
@@ -40,7 +41,7 @@ func compareStore(t *testing.T, s *oncelog.Store, data string, u *truth, allowed
 	t.Helper()
 	c, d := new(tally), new(differences)
 	for _, tp := range u.order() {
-		l, err := s.Partition(tp)
+		l, err := owner.Inside(s).Log(tp)
 		if err != nil {
 			d.addf("%v: %v", tp, err)
 			continue

@@ -271,7 +271,7 @@ func (x *coordination) duplicateIn(p rawProducer) {
 // transactions before it had ended.
 func (x *coordination) held(p rawProducer) {
 	x.t.Helper()
-	l, err := x.store.Partition(p.partition())
+	l, err := owner.Inside(x.store).Log(p.partition())
 	if err != nil {
 		x.t.Fatal(err)
 	}
@@ -333,7 +333,7 @@ func (x *coordination) trim() {
 	x.store.Work(x.t.Context())
 	shortened := map[string]int{}
 	for tp := range x.model.partitions {
-		if l, err := x.store.Partition(tp); err != nil {
+		if l, err := owner.Inside(x.store).Log(tp); err != nil {
 			x.t.Fatal(err)
 		} else if tp.Internal() && l.Frontiers().LogStart > 0 {
 			shortened[tp.Topic]++
@@ -391,7 +391,7 @@ func (x *coordination) decide(data string, all []decision) {
 		if err != nil {
 			x.t.Fatal(err)
 		}
-		l, err := store.Partition(topic.Partition{Topic: topic.TransactionState, Index: int32(txn.PartitionOf(d.id, x.states()))})
+		l, err := owner.Inside(store).Log(topic.Partition{Topic: topic.TransactionState, Index: int32(txn.PartitionOf(d.id, x.states()))})
 		if err != nil {
 			x.t.Fatal(err)
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/log"
@@ -141,7 +142,7 @@ func (a *aftermath) settle(t *testing.T, s *oncelog.Store, m *model) *tally {
 		w.duplicate(x.tp, x.batch, x.base)
 	}
 	for tp, p := range m.partitions {
-		l, err := s.Partition(tp)
+		l, err := owner.Inside(s).Log(tp)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -163,7 +164,7 @@ func (w *writer) resolve(x childLine) {
 	w.t.Helper()
 	tp, b := parseIntent(w.t, x)
 	p := w.model.partitions[tp]
-	l, err := w.store.Partition(tp)
+	l, err := owner.Inside(w.store).Log(tp)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -216,7 +217,7 @@ func (w *writer) abortOngoing() {
 	w.t.Helper()
 	w.c.add("ABORT markers for what was open at the kill", 0)
 	for tp, p := range w.model.partitions {
-		l, err := w.store.Partition(tp)
+		l, err := owner.Inside(w.store).Log(tp)
 		if err != nil {
 			w.t.Fatal(err)
 		}

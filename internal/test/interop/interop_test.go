@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 )
 
@@ -213,7 +214,7 @@ func knownProducers(t *testing.T, s *oncelog.Store, m *model) map[topic.Partitio
 	t.Helper()
 	known := make(map[topic.Partition][]producerTruth)
 	for tp := range m.partitions {
-		l, err := s.Partition(tp)
+		l, err := owner.Inside(s).Log(tp)
 		if err != nil {
 			t.Fatal(err)
 		}

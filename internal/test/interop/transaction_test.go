@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -32,7 +33,7 @@ func newTransactor(w *writer, id int64) *transactor {
 
 func (x *transactor) log(tp topic.Partition) *log.Log {
 	x.w.t.Helper()
-	l, err := x.w.store.Partition(tp)
+	l, err := owner.Inside(x.w.store).Log(tp)
 	if err != nil {
 		x.w.t.Fatal(err)
 	}
