@@ -60,7 +60,7 @@ var (
 // OffsetOf returns one.
 //
 //	Partition   TopicPartition
-//	Offset      int64  // of the next record to read, at least 0 except in Groups.Publish
+//	Offset      int64  // of the next record to read, at least 0
 //	LeaderEpoch int32  // of the last record read; -1 (batch.None): not known
 //	Metadata    string // any text of the application
 //	// ExpireMs is when the offset may be forgotten, in ms since 1970, as old clients send

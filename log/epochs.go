@@ -1,7 +1,6 @@
 package log
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -62,7 +61,7 @@ func (l *Log) Epochs() []EpochEntry { return slices.Clone(l.epochs.Shown(l.front
 // A store begins an epoch by itself after a loss of records. Until a batch has that epoch, BeginEpoch and
 // AppendReplica may replace it with a lower one.
 func (l *Log) BeginEpoch(epoch int32) error {
-	if err := cmp.Or(l.writable(), l.refuseInCluster("begin a leader epoch in")); err != nil {
+	if err := l.writable(); err != nil {
 		return err
 	}
 	if err := l.appendMu.LockWhenFree(context.Background()); err != nil {

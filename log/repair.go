@@ -43,13 +43,15 @@ type RepairTransaction = storage.RepairTransaction
 
 // RepairPlan describes the repair of one partition and what is left afterwards.
 //
-// [storage.RepairPlan] describes the methods and the fields: Partition, LogStart, LogEnd, Batches,
-// Bytes, Steps, Transactions.
+// Its method Needed reports whether there is anything to repair, and LostBytes and LostOffsets say what that costs.
+// Apply(ctx) repairs the partition, and returns the directory with copies of the files that it replaced. Prepare(ctx)
+// does only the part that needs disk space. [storage.RepairPlan] describes the fields: Partition, LogStart, LogEnd,
+// Batches, Bytes, Steps, Transactions.
 type RepairPlan = storage.RepairPlan
 
 // PreparedRepair is a repair of one partition that only has to rename and remove files.
 //
-// [storage.PreparedRepair] describes the methods and the field Kept.
+// Call its method Replace or Discard. Its field Kept is the directory with the copies.
 type PreparedRepair = storage.PreparedRepair
 
 // RepairOptions configures PlanRepair.

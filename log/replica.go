@@ -33,9 +33,6 @@ type ReplicaOptions struct {
 // older leader epoch than the log, ErrBatchTooLarge if they do not fit into one segment together, and an error
 // of package batch if one is damaged.
 func (l *Log) AppendReplica(ctx context.Context, raw []byte, o ReplicaOptions) (Appended, error) {
-	if err := l.refuseInCluster("append a replica's batches to"); err != nil {
-		return Appended{}, err
-	}
 	if err := l.checkAccepting(ctx); err != nil {
 		return Appended{}, err
 	}

@@ -44,9 +44,6 @@ type truncation struct {
 //   - ErrOutcomeUnknown if ctx ends once the truncation has begun. The truncation continues, and appends wait
 //     until it is done.
 func (l *Log) Truncate(ctx context.Context, offset int64) error {
-	if err := l.refuseInCluster("truncate"); err != nil {
-		return err
-	}
 	return l.finish(ctx, func() error { return l.truncateAt(ctx, &truncation{offset: offset}) })
 }
 

@@ -55,7 +55,7 @@ type VerifyOptions = storage.VerifyOptions
 // DefaultFindingsMax is the default of VerifyOptions.FindingsMax.
 const DefaultFindingsMax = storage.DefaultFindingsMax
 
-// VerifyReport is the result of Verify.
+// VerifyReport is the result of Verify. Its method Err returns an error if there is damage.
 //
 // [storage.VerifyReport] describes the fields: Partition, Segments, Batches, Records, Bytes,
 // LogStart, LogEnd, Open, Aborted, Producers, Compacted, Findings, Damage, Warnings, Notes.

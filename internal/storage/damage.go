@@ -81,7 +81,7 @@ func (e *TailError) Error() string {
 
 // SlotIdentity names the segment whose newest bytes a slot of oncelog.tail holds. It is
 // zero if the header of the slot is damaged.
-type SlotIdentity struct {
+type SlotIdentity = struct {
 	Topic     [16]byte
 	Partition int32
 	Segment   int64 // base offset

@@ -3,7 +3,7 @@ package storage
 // OffsetCommit is an offset to commit: the record that a group wants next in a partition.
 type OffsetCommit struct {
 	Partition   TopicPartition
-	Offset      int64  // of the next record to read, at least 0 except in Groups.Publish
+	Offset      int64  // of the next record to read, at least 0 unless a Kafka client has committed it
 	LeaderEpoch int32  // of the last record read; -1 (batch.None): not known
 	Metadata    string // any text of the application
 	// ExpireMs is when the offset may be forgotten, in ms since 1970, as old clients send

@@ -232,9 +232,7 @@ func TestFollower_RefusesWrites(t *testing.T) {
 			} {
 				wantError(err, oncelog.ErrNotLeader)
 			}
-			for _, err := range []error{l.Truncate(ctx, 2), l.BeginEpoch(9), second(l.AppendReplica(ctx, c.record("", "v", 0), log.ReplicaOptions{})), f.Close(ctx)} {
-				wantError(err, oncelog.ErrOwned)
-			}
+			wantError(f.Close(ctx), oncelog.ErrOwned)
 			want(len(c.entries) == entries && len(committed(f, t0)) == 2, "something was written")
 			if c.term == 1 {
 				c.nodes[1].lead()

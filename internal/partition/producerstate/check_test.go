@@ -293,7 +293,7 @@ func TestD13BeginsATransaction(t *testing.T) {
 	if info, _ := p.table.Info(1); info.TxnFirst != 40 || info.LastOffset != 45 {
 		t.Errorf("%+v", info)
 	}
-	if !p.table.HasOngoing(id1(0)) || p.table.HasOngoing(id1(1)) || p.table.HasOngoing(batch.Producer{ID: 2}) {
+	if p.table.OngoingSince(id1(0)) < 0 || p.table.OngoingSince(id1(1)) >= 0 || p.table.OngoingSince(batch.Producer{ID: 2}) >= 0 {
 		t.Error("HasOngoing")
 	}
 }

@@ -32,7 +32,7 @@ func TestLimit_CountsAllTables(t *testing.T) {
 	if !b.table.HasRoomFor(1) || !b.table.HasRoomFor(3) || b.table.HasRoomFor(9) {
 		t.Error("exactly the known and the verified producers must be able to begin a transaction")
 	}
-	if n := b.table.Forget(b.clock+1000, 1000, 10); n != 1 || limit.Entries() != 2 || !b.table.HasOngoing(batch.Producer{ID: 2}) {
+	if n := b.table.Forget(b.clock+1000, 1000, 10); n != 1 || limit.Entries() != 2 || b.table.OngoingSince(batch.Producer{ID: 2}) < 0 {
 		t.Errorf("%d producers are forgotten and %d entries are left, want 1 and 2", n, limit.Entries())
 	}
 	b.table.SetLimit(nil)

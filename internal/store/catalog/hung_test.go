@@ -68,7 +68,7 @@ func TestDeleteTopic_FrozenPartition(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := owner.Inside(l).Freeze(t.Context()); err != nil { // Log.Freeze does nothing on a log of a store
+	if err := owner.Inside(l).Freeze(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
