@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/ledger"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/txn"
@@ -164,9 +165,9 @@ func (r *round) reopenTables() {
 		r.expect("Topic", err)
 		for _, i := range t.Partitions {
 			tp := oncelog.TopicPartition{Topic: table, Index: i}
-			before, _ := r.store.Partition(tp) // Reopen has the error.
+			before, _ := owner.Inside(r.store).Log(tp) // Reopen has the error.
 			r.expect("Reopen", r.store.Reopen(r.ctx, tp))
-			if after, _ := r.store.Partition(tp); after != before {
+			if after, _ := owner.Inside(r.store).Log(tp); after != before {
 				r.count("tables reopened", 1)
 			}
 		}
