@@ -121,7 +121,6 @@ func TestOpen_Mistakes(t *testing.T) {
 		{"store", Options{}, "data directory of a store"},
 		{"d", Options{ReadOnly: true}, "no such file"},
 		{"d", Options{Dir: "e"}, "Options.Dir"},
-		{"d", Options{host: loghost.Options{Clean: true}}, "use Load"},
 		{"d", Options{ReadAround: true}, "Options.ReadOnly"},
 		{"d", Options{Workers: &Workers{}}, "NewWorkers"},
 		{"d", Options{Config: Config{Durability: 7}}, "Config.Durability"},

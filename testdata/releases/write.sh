@@ -37,7 +37,7 @@ embed() {
 }
 
 ! wanted library || embed library
-! wanted log || embed log
+if wanted log && [[ -f log/open.go ]]; then embed log; fi
 if wanted prepared && [[ -d txn/sqltx ]]; then embed prepared; fi
 if wanted tiered && [[ -f tier.go ]]; then embed tiered; fi
 if wanted queue && [[ -f queue.go ]]; then embed queue; fi
