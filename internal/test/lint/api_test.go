@@ -153,7 +153,7 @@ func (a *api) short(name string) string {
 		return name
 	}
 	if o, ok := pkg.Scope().Lookup(name[i+1:]).(*types.TypeName); ok && o.IsAlias() {
-		return a.short(types.TypeString(types.Unalias(o.Type()), nil))
+		return a.typeOf(types.Unalias(o.Type()))
 	}
 	return name
 }
