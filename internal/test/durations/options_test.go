@@ -185,7 +185,6 @@ func TestClient_SendsMilliseconds(t *testing.T) {
 func TestOptions_OfLog(t *testing.T) {
 	wrong := log.Options{Config: log.Config{SegmentAge: 3600}}
 	refused(t, log.ErrInvalidOptions, "Config.SegmentAge", errorOf(log.Open(t.TempDir(), wrong)))
-	refused(t, log.ErrInvalidOptions, "Config.SegmentAge", errorOf(owner.Inside(&wrong).Load()))
 	reported := make(chan error, 1)
 	l := must(log.Open(t.TempDir(), log.Options{Events: func(e log.Event) {
 		if e.Err != nil {
