@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -26,7 +25,7 @@ type Description struct {
 	Updated time.Time
 	// Partitions lists the partitions of an ongoing transaction. For a decided transaction, it lists those that
 	// have no marker yet.
-	Partitions []storage.TopicPartition
+	Partitions []log.TopicPartition
 
 	// Prepared is the id of the prepared transaction, or "" if the transaction is not prepared.
 	Prepared PreparedID

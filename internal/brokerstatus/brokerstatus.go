@@ -1,4 +1,4 @@
-// Package brokerstatus declares what a broker tells its status page about groups and clients.
+// Package brokerstatus declares how a broker describes groups and clients to its status page.
 package brokerstatus
 
 import (

@@ -2,8 +2,8 @@ package loghost
 
 import (
 	"context"
-	"github.com/oncelog/oncelog/internal/storage"
 
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 

@@ -2,21 +2,17 @@
 // the store both import it, so these types stay out of the public API.
 package loghost
 
-import "github.com/oncelog/oncelog/internal/storage"
+import (
+	"context"
+	"io/fs"
 
-import "context"
-
-import "github.com/oncelog/oncelog/internal/partition/logscan"
-
-import "github.com/oncelog/oncelog/internal/partition/wal"
-
-import "io/fs"
-
-import "github.com/oncelog/oncelog/internal/partition/producerstate"
-
-import "github.com/oncelog/oncelog/internal/partition/segment"
-
-import "github.com/oncelog/oncelog/internal/basics/clock"
+	"github.com/oncelog/oncelog/internal/basics/clock"
+	"github.com/oncelog/oncelog/internal/partition/logscan"
+	"github.com/oncelog/oncelog/internal/partition/producerstate"
+	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/internal/storage"
+)
 
 // Generation is the time between two truncations of a log.
 type Generation interface {

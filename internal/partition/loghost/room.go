@@ -1,9 +1,9 @@
 package loghost
 
 import (
-	"github.com/oncelog/oncelog/internal/basics/wait"
 	"sync/atomic"
 
+	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -92,7 +92,7 @@ func (r *Room) Release(keepHalf bool) bool {
 	return r.keeper.GiveUp()
 }
 
-// NotifySpace tells the keeper during a shortage that there may be more space.
+// NotifySpace makes the keeper look for space again during a shortage.
 func (r *Room) NotifySpace() {
 	if r.IsShort() {
 		r.keeper.Regain()

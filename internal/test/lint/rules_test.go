@@ -26,7 +26,7 @@ func TestRules(t *testing.T) {
 		{"node from quorum", "imports of ours", "internal/partition/quorum/x.go", "package x\nimport _ \"" + module + "/internal/cluster/raftlog\"\n", "point downward"},
 		{"files from a state machine", "imports of ours", "broker/internal/membership/x.go", "package x\nimport _ \"" + module + "/internal/vfs\"\n", "pure state machine"},
 		{"store from a state machine", "imports of ours", "broker/internal/quota/x.go", "package x\nimport _ \"" + module + "\"\n", "pure state machine"},
-		{"types from a state machine", "imports of ours", "internal/share/delivery/x.go", "package x\nimport _ \"" + module + "/log/storage\"\n", ""},
+		{"types from a state machine", "imports of ours", "internal/share/delivery/x.go", "package x\nimport _ \"" + module + "/internal/storage\"\n", ""},
 		{"internals from an example", "imports of ours", "broker/examples/minibroker/x.go", "package x\nimport _ \"" + module + "/internal/store/hook\"\n", "public API"},
 		{"S3 from a library", "imports of ours", "broker/x.go", "package x\nimport _ \"" + module + "/log/bucket/s3bucket\"\n", "AWS SDK"},
 		{"S3 from the command", "imports of ours", "cmd/oncelog/x.go", "package x\nimport _ \"" + module + "/log/bucket/s3bucket\"\n", ""},
