@@ -21,8 +21,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/oncelog/oncelog"
 	"go.etcd.io/bbolt"
+
+	"github.com/oncelog/oncelog"
 )
 
 var parent = flag.String("dir", "", "the directory on the drive to measure; empty: that for temporary files")

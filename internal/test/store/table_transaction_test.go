@@ -28,7 +28,7 @@ type rowTxn struct {
 	table *oncelog.Table
 }
 
-// beginRows begins a transaction that nobody runs again.
+// beginRows begins a transaction that is never run again.
 func (b tableBed) beginRows(id string, table *oncelog.Table) rowTxn {
 	p := newProducer(b.t, b.Store, oncelog.ProducerOptions{TransactionalID: id})
 	return rowTxn{must(p.Begin(b.t.Context())), b.t.Context(), table}
