@@ -149,8 +149,8 @@ func (b *broker) Create(_ context.Context, name string) error {
 }
 
 func (b *broker) All() iter.Seq[log.TopicPartition] { return maps.Keys(b.logs) }
-func (b *broker) StatePartitions() int                  { return 1 }
-func (b *broker) OffsetsPartitions() int                { return 1 }
+func (b *broker) StatePartitions() int              { return 1 }
+func (b *broker) OffsetsPartitions() int            { return 1 }
 
 // Barrier syncs the logs, because nothing else orders the writes to separate logs.
 func (b *broker) Barrier(ctx context.Context, set, _ []log.TopicPartition) error {
