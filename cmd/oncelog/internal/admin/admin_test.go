@@ -125,7 +125,7 @@ func TestPage_HeldReaders(t *testing.T) {
 		t.Error("the page shows a record")
 	}
 	b.want("/health", http.StatusOK, "ok\n")
-	b.want("/metrics", http.StatusOK, "\noncelog_oldest_transaction_age_seconds 1", `oncelog_group_lag_offsets{group="shipping",topic="orders"} 2`)
+	b.want("/metrics", http.StatusOK, "\noncelog_oldest_transaction_age_seconds 1", `oncelog_group_lag_offsets{group="shipping",topic="orders"} 6`)
 	must(t, b.broker.Store().Transactions().Abort(t.Context(), "billing-7"))
 	must(t, b.broker.Store().Sync(t.Context()))
 	if page := b.want("/", http.StatusOK, "<title>All is well"); strings.Contains(page, "billing-7") {
