@@ -25,6 +25,7 @@ import (
 // absent, as in one of several directories of a broker, every method for the group returns a
 // *StateError, which wraps ErrStateUnavailable.
 type Groups struct {
+	//lint:ignore U1000 owner.Inside uses it.
 	groupsAccess
 
 	store   *Store

@@ -15,7 +15,7 @@ import (
 // bill consumes orders and makes one bill of each, in transactions, until ctx ends.
 func bill(ctx context.Context, t *testing.T, b *broker.Broker, id string, protocol []kgo.Opt) {
 	s, err := kgo.NewGroupTransactSession(append([]kgo.Opt{
-		kgo.SeedBrokers(b.Addr()), kgo.TransactionalID(id), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.RequireStableFetchOffsets(),
+		kgo.SeedBrokers(b.Addr()), kgo.TransactionalID(id), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchMaxWait(50 * time.Millisecond),
 		kgo.HeartbeatInterval(50 * time.Millisecond), kgo.SessionTimeout(time.Second), kgo.RebalanceTimeout(5 * time.Second), kgo.DefaultProduceTopic("bills"),
 	}, protocol...)...)

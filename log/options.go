@@ -20,6 +20,7 @@ import (
 // Options configure a log when it is opened. The zero value is right for Open. Most programs set only Config, and
 // perhaps one of the next five fields.
 type Options struct {
+	//lint:ignore U1000 owner.Inside uses it.
 	optionsAccess
 
 	// Config has the durability, the sizes and the retention of the log.

@@ -26,6 +26,7 @@ import (
 // for which no caller waits, write buffered data to the segments, seal finished segments, prepare the next
 // ones, and free the disk space of removed ones.
 type Workers struct {
+	//lint:ignore U1000 owner.Inside uses it.
 	workersAccess
 
 	flushes *work.Queue

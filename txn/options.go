@@ -15,6 +15,7 @@ import (
 // Options configures a coordinator. The zero value is ready to use: a field that is left at zero takes its
 // default.
 type Options struct {
+	//lint:ignore U1000 owner.Inside uses it.
 	optionsAccess
 
 	// TimeoutMax is the longest transaction timeout that a producer may request. The default is 15 minutes. The

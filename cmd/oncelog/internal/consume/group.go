@@ -43,7 +43,7 @@ type membership struct {
 // options returns the options of a client that is a member once it is given a topic.
 func (m *membership) options() []kgo.Opt {
 	return []kgo.Opt{kgo.ConsumerGroup(m.groupName), kgo.Balancers(kgo.RangeBalancer(), kgo.CooperativeStickyBalancer()),
-		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(), kgo.RequireStableFetchOffsets(), kgo.WithHooks(m.coordinator),
+		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(), kgo.WithHooks(m.coordinator),
 		kgo.OnPartitionsAssigned(m.assigned), kgo.AdjustFetchOffsetsFn(m.placed), kgo.OnPartitionsRevoked(m.revoked), kgo.OnPartitionsLost(m.revoked)}
 }
 
