@@ -50,8 +50,14 @@ func (c *client) disconnect(ctx context.Context) {
 	}
 	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()
-	// A transaction that stayed ongoing would hold its keys until its timeout. The calls have had the other errors.
-	for oncelog.ClassOf(c.producer.Close(limited)) == oncelog.ClassRetriable && ctx.Err() == nil && limited.Err() == nil {
+	// A transaction that stayed ongoing would hold its keys until its timeout. After an unknown outcome, the producer may
+	// still hold a record, which the store appends when it closes. The calls have had the other errors.
+	for {
+		class := oncelog.ClassOf(c.producer.Close(limited))
+		isUnfinished := class == oncelog.ClassRetriable || class == oncelog.ClassUnknown
+		if !isUnfinished || ctx.Err() != nil || limited.Err() != nil {
+			break
+		}
 		pause(ctx, failurePause)
 	}
 	c.producer = nil
