@@ -18,7 +18,7 @@
 // Open the logs with [log.Open], implement [Participants] for them, and call [Open]. With version 2 of Kafka's
 // transaction protocol, a producer then takes these steps:
 //
-//  1. [Coordinator.InitProducerID] returns its identity.
+//  1. [Coordinator.InitProducerID] with InitOptions.Wait returns its identity.
 //  2. It builds batches whose [batch.BuilderOptions] have that Producer, Transactional, and a BaseSequence. That is
 //     the number of records that it has sent to the partition under this identity, so it begins at 0.
 //  3. For each batch, call [log.Log.Guard] with tv2 set. If the guard is needed, call [Coordinator.Enlist] next.
@@ -28,6 +28,9 @@
 //
 // With version 1, the producer calls [Coordinator.AddPartitions] and [Coordinator.AwaitAdded] before it writes to a
 // partition. [Coordinator.Verify] replaces Enlist, tv2 and TV2 are false, and the identity stays the same.
+//
+// A transaction that was ongoing when the process ended is still ongoing after Open, and holds back readers. Step 1
+// aborts it, and so does [Coordinator.Abort]. [Coordinator.List] finds such transactions.
 //
 // Package log describes how to read only the committed records. To stop, close the coordinator before the logs.
 //

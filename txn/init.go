@@ -36,6 +36,9 @@ const timeoutDefault = time.Minute
 // fenced: their ongoing transaction is aborted, and their writes are refused. A prepared transaction
 // is never aborted; see InitOptions.TwoPhase.
 //
+// Without o.Wait, a call that aborts an ongoing transaction returns ErrConcurrent, and must be repeated to get
+// the identity.
+//
 // It returns ErrProducerFenced if o.Expected is not the current identity. It returns
 // ErrPartitionElsewhere, and changes nothing, if the id's state or a part of its last transaction is
 // in another directory. The other errors are ErrInvalidRequest, ErrInvalidTimeout, ErrPrepared,
