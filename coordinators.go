@@ -35,8 +35,7 @@ import (
 //	ReadOnly      bool            // another program ends the transactions of this directory
 //	Events        func(txn.Event) // is called for each event unless it is nil, and must not call the coordinator
 //
-// Open sets the others: Foreign, Unplaced, Assumed, CompleteDecided, Torn, Whole, Now, Clock
-// and Manual.
+// Open sets the others: Torn, Whole, Now and Manual.
 type TransactionOptions = txn.Options
 
 // Transactions returns the transaction coordinator. The coordinator assigns producer ids and epochs,

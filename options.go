@@ -139,9 +139,9 @@ type Options struct {
 
 	// Transactions configures the transaction coordinator. Its StateRecords also applies to
 	// committed offsets. Set its ReadOnly if another program ends the transactions of this
-	// directory: the store then neither begins nor ends any. Open sets Torn, Whole, Foreign and
-	// Unplaced, and also Now and Clock if they are nil. The events of transactions, such as a
-	// timeout, go to Transactions.Events and not to Options.Events.
+	// directory: the store then neither begins nor ends any. Open sets Torn and Whole, and also
+	// Now if it is nil. The events of transactions, such as a timeout, go to Transactions.Events
+	// and not to Options.Events.
 	Transactions TransactionOptions
 
 	// Compaction configures the cleaner, which compacts the topics with CleanupCompact.
