@@ -629,7 +629,7 @@ func ExampleTxn_Expect() {
 
 // A compacted topic keeps the newest record of each key, so a program can fill a map from it at every start, and then
 // follow its changes. A record without a value deletes its key. For lookups without a map, use Store.OpenTable.
-func Example_compactedTopic() {
+func Example_table() {
 	ctx := context.Background()
 	store, err := oncelog.Open("data", oncelog.Options{FS: oncelog.NewMemFS()})
 	check(err)
