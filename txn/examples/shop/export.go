@@ -49,7 +49,7 @@ func exportUntilError(ctx context.Context, store *oncelog.Store, url string) err
 	}
 	return store.RunPipeline(ctx, o, func(_ context.Context, r *oncelog.Record, _ *oncelog.Output) error {
 		id := fmt.Sprintf("%d-%d", r.Index, r.Offset)
-		rows = append(rows, row{ID: id, Receipt: string(r.Value)}) // The conversion copies the value.
+		rows = append(rows, row{ID: id, Receipt: string(r.Value)})
 		return nil
 	})
 }
