@@ -158,7 +158,7 @@ var groupProperties = []Description{
 
 const shrinks = " A [container's memory limit](limits.md#containers) lowers the default."
 
-const widened = "oncelog widens the default to include the broker's own value."
+const widened = "The default widens to the broker's value."
 
 var quotaProperties = []Description{
 	{"quota.window.num", "integer", "11", "A client that has stayed below its quota may use that of all but one of these windows at once.", "A new client may use the quota of one window at once, and in Kafka that of all but one."},
