@@ -130,7 +130,7 @@ func TestRun_RevisesWhatItMeasures(t *testing.T) {
 		{"title": "A", "benchmark": "a", "method": "Old method", "columns": ["Old"], "sides": ["gone"], "notes": ["Old note"],
 			"rows": [{"name": "Latency", "figure": "p50", "values": [1], "headline": "lower"}],
 			"next": {"method": "New method", "columns": ["New", "Other"], "sides": ["oncelog", "baseline"], "notes": ["New note"],
-				"rows": [{"name": "New row", "figure": "written"}]}}]}`
+				"rows": [{"name": "New row", "figure": "written"}, {"name": "Latency", "figure": "p50", "headline": "lower"}]}}]}`
 	p, out := newPublisher(t)
 	if err := os.WriteFile(p.results, []byte(pending), 0o644); err != nil {
 		t.Fatal(err)
@@ -149,7 +149,7 @@ func TestRun_RevisesWhatItMeasures(t *testing.T) {
 		t.Fatal(err, out)
 	}
 	got := page()
-	for _, want := range []string{"New method", "| Latency | 3 ms | 8 ms |\n| New row | 1.15 | – |", "New note", "show brokers"} {
+	for _, want := range []string{"New method", "|\n| New row | 1.15 | – |\n| Latency | 3 ms | 8 ms |\n\n", "New note", "show brokers"} {
 		if !strings.Contains(got, want) || strings.Contains(got, "Old") {
 			t.Errorf("got %s\nwant %s", got, want)
 		}

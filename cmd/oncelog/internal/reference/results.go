@@ -60,7 +60,7 @@ type Table struct {
 	Next *Revision `json:"next,omitempty"`
 }
 
-// Revision is a change of a table. Its rows are added, and the other fields replace those of the table unless they are empty.
+// Revision is a change of a table. Its fields replace those of the table unless they are empty.
 type Revision struct {
 	Method  string   `json:"method,omitempty"`
 	Columns []string `json:"columns,omitempty"`
@@ -86,7 +86,9 @@ func (t *Table) revise() {
 	next := t.Next
 	t.Next = nil
 	t.Method = cmp.Or(next.Method, t.Method)
-	t.Rows = append(t.Rows, next.Rows...)
+	if len(next.Rows) > 0 {
+		t.Rows = next.Rows
+	}
 	if len(next.Columns) > 0 {
 		t.Columns = next.Columns
 		t.Sides = next.Sides
