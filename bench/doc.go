@@ -46,6 +46,7 @@
 //
 // "oncelog bench pipeline" copies a topic in two ways, in alternating rounds: with Store.RunPipeline, and with a loop
 // of Poll, Send and commit. The report ends with the multiple, which is the median of the rounds' ratios.
+// RunPipeline has its defaults. Unless --limits is false, a further side sets ReuseRecords, as the loop always does.
 //
 // Each way has two reference programs, of which one overwrites a file and one keeps its bytes. Those of RunPipeline
 // repeat each round without a store, with the same workers and the same average size of a transaction. They write in the

@@ -11,7 +11,7 @@ import (
 )
 
 // ownSides are the names of oncelog in results.
-var ownSides = []string{"engine", "oncelog", runSide}
+var ownSides = []string{"engine", "oncelog", runSide, reuseSide}
 
 // sideTexts are the names of sides as a page shows them. A reference keeps the name that it has in the JSON and in
 // profiles, with an explanation if that name does not say what it does.

@@ -44,6 +44,10 @@ func (r *Report) pipeline(ctx context.Context, c *Config, dir string, goals []go
 		goals = append(goals, ratiosOf(string(Pipeline), MetricRecords, loop[0].name, loop[1:]...)...)
 		goals = append(goals, goal{id: runWork + "/multiple", what: "RunPipeline, compared with the loop by hand",
 			metric: MetricRecords, engine: runSide, reference: loop[0].name, baseline: "the loop by hand", bound: bound{none: true}})
+		if c.Limits {
+			reusing := reusingRun{run[0].side.(*pipelineRun)}
+			run = slices.Insert(run, 1, namedSide{name: reuseSide, params: run[0].params, metric: MetricRecords, side: reusing})
+		}
 	}
 	return r.runRounds(ctx, c, goals, append(loop, run...)...)
 }
@@ -51,7 +55,7 @@ func (r *Report) pipeline(ctx context.Context, c *Config, dir string, goals []go
 // runSides returns RunPipeline in a store of its own, and then its limits, which repeat each of its rounds.
 func (c *Config) runSides(dir string) []namedSide {
 	params := runWork + strings.TrimPrefix(c.name(), string(Pipeline))
-	run := &pipelineRun{engine: newEngine(c, filepath.Join(dir, "run"))}
+	run := &pipelineRun{engine: newEngine(c, filepath.Join(dir, "run")), name: runSide}
 	sides := []namedSide{{name: runSide, params: params, metric: MetricRecords, side: run}}
 	if !c.Limits {
 		return sides

@@ -12,9 +12,10 @@ import (
 
 const (
 	// runWork begins the names of the results of RunPipeline and its limit, and the ids of their rows outside a suite.
-	runWork  = string(Pipeline) + "/run"
-	runSide  = "RunPipeline"
-	runGroup = "run"
+	runWork   = string(Pipeline) + "/run"
+	runSide   = "RunPipeline"
+	reuseSide = runSide + " with ReuseRecords"
+	runGroup  = "run"
 	// runInputBytesMax is the size of the input of one call. It is larger than that of the loop, because each call
 	// begins with small transactions and ends with a wait for its last flush.
 	runInputBytesMax = 128 << 20
@@ -64,6 +65,19 @@ type pipelineRun struct {
 	engine *engine
 	output *oncelog.Reader // at the first record that is not checked yet
 	last   runTotals       // of the last round or warm-up
+	name   string          // runSide or reuseSide
+}
+
+// reusingRun is the side that sets ReuseRecords. It borrows the store of a pipelineRun, which prepares and closes it.
+type reusingRun struct{ usual *pipelineRun }
+
+func (reusingRun) prepare(context.Context) error { return nil }
+func (reusingRun) close() error                  { return nil }
+
+func (r reusingRun) round(ctx context.Context) (sample, error) {
+	run := *r.usual // The limits repeat the totals of the original.
+	run.name = reuseSide
+	return run.round(ctx)
 }
 
 func (p *pipelineRun) prepare(ctx context.Context) error {
@@ -135,7 +149,8 @@ func (p *pipelineRun) run(ctx context.Context, length time.Duration) error {
 // call copies the input once.
 func (p *pipelineRun) call(ctx context.Context) (err error) {
 	o := oncelog.PipelineOptions{Group: runGroup, Topic: inputTopic, Workers: p.engine.config.runWorkers(), StopAtEnd: true}
-	pprof.Do(ctx, pprof.Labels("stage", runSide), func(ctx context.Context) {
+	o.ReuseRecords = p.name == reuseSide
+	pprof.Do(ctx, pprof.Labels("stage", p.name), func(ctx context.Context) {
 		err = p.engine.store.RunPipeline(ctx, o, func(_ context.Context, r *oncelog.Record, out *oncelog.Output) error {
 			return out.Send(topicName, oncelog.Message{Value: r.Value})
 		})

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -49,6 +50,38 @@ func TestPipelineRun_CommitsWhatItCounts(t *testing.T) {
 	}
 	c.RecordBytes++
 	refuses(p.checkOutput(t.Context(), 40), "differs from the input")
+}
+
+// Only the default copies its records, and the limits repeat the round of the default.
+func TestReusingRun_CopiesNoRecords(t *testing.T) {
+	c := pipelineConfig(t)
+	c.Level, c.Bytes = "os", 4<<20
+	usual := c.runSides(t.TempDir())[0].side.(*pipelineRun)
+	defer func() {
+		if err := usual.close(); err != nil {
+			t.Error(err)
+		}
+	}()
+	if err := errors.Join(usual.open(t.Context()), usual.run(t.Context(), 1)); err != nil {
+		t.Fatal(err)
+	}
+	allocated := func(s side) int64 {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		if _, err := s.round(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		runtime.ReadMemStats(&after)
+		return int64(after.TotalAlloc - before.TotalAlloc)
+	}
+	copying := allocated(usual)
+	model := usual.last
+	if reusing := allocated(reusingRun{usual}); copying-reusing < c.Bytes/2 {
+		t.Errorf("a round of %d bytes allocates %d by default, and %d with ReuseRecords", c.Bytes, copying, reusing)
+	}
+	if usual.last != model {
+		t.Errorf("the limits would repeat %+v, want %+v", usual.last, model)
+	}
 }
 
 // slowDisk is a sink that counts the intact records that it gets. Its flushes wait for resume.
