@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,6 +13,9 @@ import (
 
 	"github.com/oncelog/oncelog/bench"
 	"github.com/oncelog/oncelog/bench/peers/internal/report"
+	"github.com/oncelog/oncelog/internal/measure/loadgen"
+	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // TestMain lets this program be a server, as main does.
@@ -27,7 +31,7 @@ func TestRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	figures := 47
+	figures := 48
 	if _, err := bytesWritten(s.dir); err == nil {
 		figures++
 		if r := got.result(writtenWide, got.brokers[0]); r == nil || r.Samples[0] < 1 {
@@ -97,6 +101,76 @@ func TestRun_BareCluster(t *testing.T) {
 	}
 	if got := figures[0].value; got <= 0 {
 		t.Errorf("got %v MB/s", got)
+	}
+}
+
+// startedBroker returns a measurement with a running oncelog that has fsync durability.
+func startedBroker(t *testing.T) *measurement {
+	s := &settings{dir: t.TempDir(), source: "../../..", rounds: 3, length: 10 * time.Millisecond, partitions: 3, progress: func(string) {}}
+	all, err := s.brokers(t.Context(), s.dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := all[0].kill(); err != nil {
+			t.Error(err)
+		}
+	})
+	if err := all[0].start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return &measurement{settings: s, broker: all[0], topic: "measured"}
+}
+
+func TestStarts_LastHasWrittenPartitions(t *testing.T) {
+	sample.Slow(t)
+	m := startedBroker(t)
+	if err := m.starts(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	c, err := m.broker.client()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	ends, err := loadgen.AwaitEnds(t.Context(), c, m.topic, 3)
+	if want := slices.Repeat([]int64{largeRecords}, 3); err != nil || !slices.Equal(ends, want) {
+		t.Errorf("the partitions end at %v, want %v: %v", ends, want, err)
+	}
+}
+
+func TestLeanPlain_WaitsForCheckpoint(t *testing.T) {
+	sample.Slow(t)
+	m := startedBroker(t)
+	m.checkpointed = 1
+	var got table
+	got.brokers = []*broker{m.broker}
+	plain := work{name: "lean-plain", run: func(m *measurement, ctx context.Context) error {
+		if err := m.leanPlain(ctx); err != nil || m.warms {
+			return err
+		}
+		c, err := m.broker.client()
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		ends, err := loadgen.AwaitEnds(ctx, c, m.topic, partitions)
+		if err != nil {
+			return err
+		}
+		points, err := os.ReadFile(filepath.Join(m.broker.nodes[0].dir, checkpoint.RecoveryPointFile))
+		for p, end := range ends {
+			if line := fmt.Sprintln(m.topic, p, end); !strings.Contains(string(points), line) {
+				t.Errorf("the recovery points lack %q:\n%s", line, points)
+			}
+		}
+		return err
+	}}
+	if err := m.measure(t.Context(), &got, &plain); err != nil {
+		t.Fatal(err)
+	}
+	if r := got.result("consumed by 1, MB/s", m.broker); r == nil || len(r.Samples) != m.checkpointed {
+		t.Errorf("got %+v, want %d round", r, m.checkpointed)
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -13,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/bench"
 	"github.com/oncelog/oncelog/internal/measure/loadgen"
+	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 )
 
 const (
@@ -47,11 +50,33 @@ func (m *measurement) leanPlain(ctx context.Context) error {
 	if m.broker.writeOnly {
 		return nil
 	}
+	if m.checkpointed > 0 && !m.warms && m.broker.role != rival {
+		if err := m.awaitCheckpoint(ctx, ends); err != nil {
+			return err
+		}
+	}
 	one := []string{m.broker.nodes[0].address}
 	if err := m.leanConsume(ctx, "1", one, ends); err != nil {
 		return err
 	}
 	return m.leanConsume(ctx, "4", slices.Repeat(one, 4), ends)
+}
+
+// awaitCheckpoint waits until the recovery points of oncelog cover the topic, because it uses sendfile only below them.
+func (m *measurement) awaitCheckpoint(ctx context.Context, ends []int64) error {
+	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
+		text, readErr := os.ReadFile(filepath.Join(m.broker.nodes[0].dir, checkpoint.RecoveryPointFile))
+		points, err := checkpoint.ReadOffsets(text)
+		isShort := func(p checkpoint.OffsetEntry) bool {
+			return p.Partition.Topic != m.topic || p.Offset < ends[p.Partition.Index]
+		}
+		if len(slices.DeleteFunc(points, isShort)) == len(ends) {
+			return nil
+		}
+		if ctx.Err() != nil || time.Since(began) > startMax {
+			return errors.Join(fmt.Errorf("no checkpoint has covered topic %s", m.topic), ctx.Err(), readErr, err)
+		}
+	}
 }
 
 // leanTLS measures one consumer over TLS. Its records are produced as in leanPlain, without TLS.

@@ -98,6 +98,7 @@ type settings struct {
 	only, without []string
 	cluster       bool // three nodes of each
 	rounds        int
+	checkpointed  int // rounds of lean-plain, whose consumers then wait for a checkpoint; 0: the usual rounds, without a wait
 	length, warm  time.Duration
 	partitions    int // for the time that a start takes
 	rate          int // records a second, for latencies
@@ -120,6 +121,7 @@ func main() {
 	without := flag.String("without", "", "brokers to leave out, of "+strings.Join(brokerNames, ","))
 	flag.BoolVar(&s.cluster, "cluster", false, "measure three nodes of each, with three replicas of which two must answer")
 	flag.IntVar(&s.rounds, "rounds", 5, "rounds of each")
+	flag.IntVar(&s.checkpointed, "checkpointed", 0, "run this many rounds of lean-plain, whose consumers then wait up to 30 s for a checkpoint of oncelog")
 	flag.DurationVar(&s.length, "time", 2*time.Second, "length of a round")
 	flag.DurationVar(&s.warm, "warm", time.Minute,
 		"the longest warm-up of a Kafka, for each workload and node, and of the Java producer; it ends when the JVM has compiled them")
@@ -235,6 +237,9 @@ func (s *settings) measure(ctx context.Context, t *table, w *work) error {
 	order := slices.DeleteFunc(slices.Clone(t.brokers), func(b *broker) bool { return !b.takesPartIn(*w) })
 	if !w.once {
 		rounds = s.rounds
+		if w.name == "lean-plain" && s.checkpointed > 0 {
+			rounds = s.checkpointed
+		}
 		for _, b := range order {
 			if _, err := s.turn(ctx, b, w, true, "warm-up"); err != nil {
 				return err

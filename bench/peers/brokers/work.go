@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime"
 	"slices"
@@ -274,25 +275,33 @@ func (m *measurement) latency(ctx context.Context) error {
 	return nil
 }
 
-// starts measures how long the broker takes until it answers, with many partitions.
+// starts measures how long the broker takes until it answers, with many partitions that are idle, and then written.
 func (m *measurement) starts(ctx context.Context) error {
 	if m.broker.forgets {
 		return nil
 	}
-	c, err := m.broker.client()
+	c, err := m.broker.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RecordDeliveryTimeout(startMax))
 	if err != nil {
 		return err
 	}
-	err = m.create(ctx, c, m.settings.partitions)
-	c.Close()
-	if err != nil {
+	defer c.Close()
+	if err := m.create(ctx, c, m.settings.partitions); err != nil {
 		return err
+	}
+	writeAndKill := func() error { // The broker has just started, so no checkpoint is due between the two.
+		_, memory, err := m.broker.usage()
+		m.add("memory then", float64(memory)/(1<<20), metricMiB)
+		records := make([]*kgo.Record, m.settings.partitions*largeRecords)
+		for i := range records {
+			records[i] = &kgo.Record{Topic: m.topic, Partition: int32(i / largeRecords), Value: make([]byte, recordBytes)}
+		}
+		return errors.Join(err, c.ProduceSync(ctx, records...).FirstErr(), m.broker.kill())
 	}
 	m.broker.certificate = nil // No later workload needs TLS, and setting it up would count as part of a start.
 	for _, way := range []struct {
 		what string
 		end  func() error
-	}{{"a clean stop", m.broker.stop}, {"kill -9", m.broker.kill}} {
+	}{{"a clean stop", m.broker.stop}, {"kill -9", m.broker.kill}, {"writes and kill -9", writeAndKill}} {
 		if err := way.end(); err != nil {
 			return err
 		}
@@ -302,7 +311,5 @@ func (m *measurement) starts(ctx context.Context) error {
 		}
 		m.add(fmt.Sprintf("start after %s, partitions: %d", way.what, m.settings.partitions), time.Since(began).Seconds(), bench.MetricSeconds)
 	}
-	_, memory, err := m.broker.usage()
-	m.add("memory then", float64(memory)/(1<<20), metricMiB)
-	return err
+	return nil
 }
