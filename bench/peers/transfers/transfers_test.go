@@ -222,12 +222,13 @@ func compare(b *testing.B, first, second side) {
 	b.ReportMetric(median(ratios), "ratio")
 }
 
+// BenchmarkTransfers names its metrics by figure, side and unit, as "make bench-publish" reads them.
 func BenchmarkTransfers(b *testing.B) {
 	for _, o := range []load{{callers: 1, payees: 100_000}, {callers: 64, payees: 100_000}, {callers: 64, payees: 1}} {
 		o.accounts, o.length = 100_000, time.Second
 		b.Run(fmt.Sprintf("callers=%d/payees=%d", o.callers, o.payees), func(b *testing.B) {
-			compare(b, side{"oncelog/s", func() float64 { return o.transfersPerSecond(b, openOncelog) }},
-				side{"bbolt/s", func() float64 { return o.transfersPerSecond(b, openBbolt) }})
+			compare(b, side{"rate-oncelog-ops/s", func() float64 { return o.transfersPerSecond(b, openOncelog) }},
+				side{"rate-bbolt-ops/s", func() float64 { return o.transfersPerSecond(b, openBbolt) }})
 		})
 	}
 }
