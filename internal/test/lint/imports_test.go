@@ -15,6 +15,7 @@ var (
 		"golang.org/x/sys/unix",
 		"golang.org/x/sys/windows",
 		"github.com/cespare/xxhash/v2",
+		"github.com/golang/snappy",
 		"github.com/klauspost/compress",
 		"github.com/pierrec/lz4/v4",
 		"github.com/valyala/bytebufferpool",
