@@ -2,7 +2,6 @@ package consume
 
 import (
 	"errors"
-	"strings"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
@@ -77,7 +76,7 @@ func (p *recordPrinter) record(from topic.Partition, r *batch.Record, timestamps
 	w.Int("leader_epoch", int64(leaderEpoch))
 	w.Bytes("key", r.Key)
 	w.Bytes("value", r.Value)
-	w.Object("headers", ui.HeadersOf(r))
+	w.Headers("headers", r)
 	w.Int("partition", int64(from.Index))
 	if p.named {
 		w.String("topic", from.Topic)
@@ -100,9 +99,12 @@ func headersText(r *batch.Record) string {
 	if r.Headers.Len() == 0 {
 		return "-"
 	}
-	var all []string
+	text := make([]byte, 0, 512)
 	for key, value := range r.Headers.All() {
-		all = append(all, ui.Printable(string(key))+"="+ui.BytesText(value))
+		text = append(text, ' ')
+		text = append(text, ui.Printable(string(key))...)
+		text = append(text, '=')
+		text = ui.AppendBytesText(text, value)
 	}
-	return strings.Join(all, " ")
+	return string(text[1:])
 }

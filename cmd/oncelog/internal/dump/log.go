@@ -181,7 +181,7 @@ func (d *dumper) record(b batch.Batch, r *batch.Record) {
 		o.Decoded("key", r.Key, key)
 		o.Decoded("value", r.Value, value)
 	}
-	o.Object("headers", ui.HeadersOf(r))
+	o.Headers("headers", r)
 	if d.decoder == decodeShares {
 		o.Object("accepts", acceptedBy(r))
 	}

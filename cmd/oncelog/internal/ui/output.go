@@ -2,11 +2,13 @@ package ui
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"io"
 	"strconv"
+	"strings"
 	"unicode"
 	"unicode/utf8"
 
@@ -39,6 +41,7 @@ type Output struct {
 	terminal bool
 	label    string // name of the file, for JSON
 	line     []byte // the current row in JSON
+	scratch  []byte // for one value
 	table    table  // text
 	err      error  // of w
 }
@@ -174,18 +177,12 @@ func (o *Output) String(name, v string) {
 // Bytes adds a key or value: hex in JSON, and in a table quoted text if it is printable. nil is
 // null.
 func (o *Output) Bytes(name string, v []byte) {
-	switch {
-	case !o.JSON:
+	if !o.JSON {
 		o.table.cell(name, BytesText(v), false)
-	case v == nil:
-		o.name(name)
-		o.line = append(o.line, "null"...)
-	default:
-		o.name(name)
-		o.line = append(o.line, '"')
-		o.line = hex.AppendEncode(o.line, v)
-		o.line = append(o.line, '"')
+		return
 	}
+	o.name(name)
+	o.line = appendJSONHex(o.line, v)
 }
 
 // Decoded adds a key or value and its decoded form. JSON has both, the decoded one with the
@@ -204,21 +201,28 @@ func (o *Output) Decoded(name string, v []byte, meaning any) {
 
 // Object adds a value that encoding/json can marshal. JSON omits nil.
 func (o *Output) Object(name string, v any) {
-	text := []byte("-")
-	if v != nil {
-		b, err := json.Marshal(v)
-		if err != nil { // impossible for the types that are used here
-			b, _ = json.Marshal(err.Error())
+	if v == nil {
+		if !o.JSON {
+			o.table.cell(name, "-", false)
 		}
-		text = appendInertJSON(nil, b)
+		return
 	}
-	switch {
-	case !o.JSON:
+	b, err := json.Marshal(v)
+	if err != nil { // impossible for the types that are used here
+		b, _ = json.Marshal(err.Error())
+	}
+	o.scratch = appendInertJSON(o.scratch[:0], b)
+	o.encoded(name, o.scratch)
+}
+
+// encoded adds a value that is inert JSON already.
+func (o *Output) encoded(name string, text []byte) {
+	if !o.JSON {
 		o.table.cell(name, string(text), false)
-	case v != nil:
-		o.name(name)
-		o.line = append(o.line, text...)
+		return
 	}
+	o.name(name)
+	o.line = append(o.line, text...)
 }
 
 // End completes the row.
@@ -259,15 +263,28 @@ func (o *Output) Flush() error {
 func appendJSONString(dst []byte, s string) []byte {
 	for i := range len(s) {
 		if c := s[i]; c < ' ' || c > '~' || c == '"' || c == '\\' {
-			b, err := json.Marshal(s)
-			if err != nil {
-				return append(dst, `""`...) // a string always marshals
-			}
-			return appendInertJSON(dst, b)
+			return appendEscapedJSON(dst, s)
 		}
 	}
 	dst = append(dst, '"')
 	dst = append(dst, s...)
+	return append(dst, '"')
+}
+
+// appendEscapedJSON is the slow path of appendJSONString. It also escapes <, > and &.
+func appendEscapedJSON(dst []byte, s string) []byte {
+	// Without the clone, every caller would have to allocate s on the heap, also for the fast path.
+	b, _ := json.Marshal(strings.Clone(s)) // A string always marshals.
+	return appendInertJSON(dst, b)
+}
+
+// appendJSONHex appends bytes in hex as a JSON string, or null for nil.
+func appendJSONHex(dst, v []byte) []byte {
+	if v == nil {
+		return append(dst, "null"...)
+	}
+	dst = append(dst, '"')
+	dst = hex.AppendEncode(dst, v)
 	return append(dst, '"')
 }
 
@@ -277,21 +294,46 @@ const textBytesMax = 120
 // BytesText returns a key or value for a table: quoted if it is printable text, otherwise hex
 // with 0x. A long one is shortened, with its size.
 func BytesText(v []byte) string {
+	buffer := make([]byte, 0, 3*textBytesMax)
+	return string(AppendBytesText(buffer, v))
+}
+
+// AppendBytesText appends the result of BytesText.
+func AppendBytesText(dst, v []byte) []byte {
 	if v == nil {
-		return "null"
+		return append(dst, "null"...)
 	}
 	head := v[:min(len(v), textBytesMax)]
 	for cut := 0; len(head) < len(v) && cut < utf8.UTFMax-1 && !utf8.Valid(head); cut++ {
 		head = head[:len(head)-1] // do not cut a character
 	}
-	text := "0x" + hex.EncodeToString(head)
-	if isText(head) {
-		text = strconv.Quote(string(head))
+	switch {
+	case plainLen(head) == len(head):
+		dst = appendQuotedPlain(dst, head)
+	case isText(head):
+		dst = strconv.AppendQuote(dst, string(head))
+	default:
+		dst = append(dst, "0x"...)
+		dst = hex.AppendEncode(dst, head)
 	}
 	if len(head) < len(v) {
-		text += fmt.Sprintf("… (%d bytes)", len(v))
+		dst = append(dst, "… ("...)
+		dst = strconv.AppendInt(dst, int64(len(v)), 10)
+		dst = append(dst, " bytes)"...)
 	}
-	return text
+	return dst
+}
+
+// appendQuotedPlain is a faster strconv.AppendQuote for printable ASCII.
+func appendQuotedPlain(dst, text []byte) []byte {
+	dst = append(dst, '"')
+	for _, c := range text {
+		if c == '"' || c == '\\' {
+			dst = append(dst, '\\')
+		}
+		dst = append(dst, c)
+	}
+	return append(dst, '"')
 }
 
 func isText(b []byte) bool {
@@ -307,7 +349,7 @@ func isText(b []byte) bool {
 
 // Printable returns s, quoted if it is not printable.
 func Printable(s string) string {
-	for _, r := range s {
+	for _, r := range s[plainLen(s):] {
 		if r == utf8.RuneError || !unicode.IsPrint(r) {
 			return strconv.Quote(s)
 		}
@@ -328,20 +370,26 @@ func (o *Output) Text(name string, v []byte) {
 	o.String(name, string(v))
 }
 
-// HeadersOf returns the headers of a record as pairs of name and hex, or nil if there are none.
-func HeadersOf(r *batch.Record) any {
+// Headers adds the headers of a record as a JSON array, with a pair of name and hex for each. JSON omits an empty array.
+// The bytes are those that Object would write, but they need no reflection.
+func (o *Output) Headers(name string, r *batch.Record) {
 	if r.Headers.Len() == 0 {
-		return nil
+		o.Object(name, nil)
+		return
 	}
-	var all [][2]*string
+	text := append(o.scratch[:0], '[')
 	for key, value := range r.Headers.All() {
-		name := string(key)
-		pair := [2]*string{&name, nil}
-		if value != nil {
-			text := hex.EncodeToString(value)
-			pair[1] = &text
+		text = append(text, '[')
+		if bytes.ContainsAny(key, "<>&") {
+			text = appendEscapedJSON(text, string(key))
+		} else {
+			text = appendJSONString(text, string(key))
 		}
-		all = append(all, pair)
+		text = append(text, ',')
+		text = appendJSONHex(text, value)
+		text = append(text, "],"...)
 	}
-	return all
+	text[len(text)-1] = ']' // in place of the last comma
+	o.scratch = text
+	o.encoded(name, text)
 }

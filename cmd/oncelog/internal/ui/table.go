@@ -23,7 +23,8 @@ type table struct {
 	w       *bufio.Writer
 	kinds   []*tableKind // of the current file, few
 	rows    []tableRow
-	size    int // bytes in rows
+	cells   []tableCell // of rows and current
+	text    []byte      // of cells
 	current tableRow
 	titled  bool // something was printed before, so the next title follows a blank line
 	columns int  // width of the terminal; 0: all columns are printed
@@ -89,10 +90,14 @@ func (k *tableKind) hide(room int) {
 	}
 }
 
+// tableRow is a range of table.cells.
 type tableRow struct {
-	kind  *tableKind
-	cells []string
+	kind     *tableKind
+	from, to int
 }
+
+// tableCell is a range of table.text, with its width on a terminal.
+type tableCell struct{ from, to, width int }
 
 // title begins the tables of another file.
 func (t *table) title(name string) {
@@ -110,7 +115,7 @@ func (t *table) title(name string) {
 }
 
 func (t *table) begin(kind string, child bool) {
-	t.current = tableRow{kind: t.kind(kind, child)}
+	t.current = tableRow{kind: t.kind(kind, child), from: len(t.cells)}
 }
 
 // kind returns the kind of that name, and creates it if necessary.
@@ -125,33 +130,48 @@ func (t *table) kind(name string, child bool) *tableKind {
 	return k
 }
 
-func (t *table) number(name string, v int64) { t.cell(name, strconv.FormatInt(v, 10), true) }
+func (t *table) number(name string, v int64) {
+	digits := strconv.AppendInt(make([]byte, 0, 20), v, 10)
+	t.cell(name, string(digits), true)
+}
 
 // cell adds the next cell of the row.
 func (t *table) cell(name, text string, right bool) {
-	text = InertLine(text)
-	k, i := t.current.kind, len(t.current.cells)
+	k, i := t.current.kind, len(t.cells)-t.current.from
 	if i == len(k.columns) {
 		k.columns = append(k.columns, column{name: name, width: WidthOf(name)})
 	}
 	c := &k.columns[i]
 	c.right = c.right || right
-	if width := WidthOf(text); width <= columnWidth || i == 0 && width <= nameWidth {
+	width := t.add(text)
+	if width <= columnWidth || (i == 0 && width <= nameWidth) {
 		c.width = max(c.width, width)
 	}
-	t.current.cells = append(t.current.cells, text)
-	t.size += len(text)
+}
+
+// add appends a cell with the inert form of a text, and returns its width.
+func (t *table) add(text string) int {
+	from, plain := len(t.text), plainLen(text)
+	t.text = append(t.text, text[:plain]...)
+	width := plain
+	if plain < len(text) {
+		t.text = appendInert(t.text, text[plain:], false)
+		width += WidthOf(string(t.text[from+plain:]))
+	}
+	t.cells = append(t.cells, tableCell{from, len(t.text), width})
+	return width
 }
 
 func (t *table) end() {
+	t.current.to = len(t.cells)
 	t.rows = append(t.rows, t.current)
 	t.current = tableRow{}
-	if len(t.rows) >= tableRowsMax || t.size >= tableBytesMax {
+	if len(t.rows) >= tableRowsMax || len(t.text) >= tableBytesMax {
 		t.flush()
 	}
 }
 
-// flush prints the buffered rows.
+// flush prints the buffered rows. A row that has not ended is lost.
 func (t *table) flush() {
 	for _, r := range t.rows {
 		k := r.kind
@@ -159,43 +179,49 @@ func (t *table) flush() {
 			if k.headed = true; t.columns > 0 {
 				k.hide(t.columns)
 			}
-			names := make([]string, len(k.columns))
-			for i, c := range k.columns {
-				names[i] = strings.ToUpper(c.name)
+			names := len(t.cells)
+			for _, c := range k.columns {
+				t.add(strings.ToUpper(c.name))
 			}
-			t.print(k, names)
+			t.print(k, t.cells[names:])
 			if k.narrowed {
 				t.w.WriteString(moreColumns)
 			}
 			t.w.WriteByte('\n')
 		}
-		t.print(k, r.cells)
+		t.print(k, t.cells[r.from:r.to])
 		t.w.WriteByte('\n')
 	}
-	t.rows, t.size = t.rows[:0], 0
+	t.rows = t.rows[:0]
+	t.cells = t.cells[:0]
+	t.text = t.text[:0]
 }
 
+// spaces is enough for the gap between two cells and the padding of both.
+var spaces = strings.Repeat(" ", 2*nameWidth+len(columnGap))
+
 // print writes the cells of one line, without trailing spaces.
-func (t *table) print(k *tableKind, cells []string) {
+func (t *table) print(k *tableKind, cells []tableCell) {
+	line := t.w.AvailableBuffer()
 	if k.child {
-		t.w.WriteString(childIndent)
+		line = append(line, childIndent...)
 	}
-	gap := "" // before the next cell
-	for i, text := range cells {
-		c := k.columns[i]
+	gap := 0 // before the next cell
+	for i, cell := range cells {
+		c := &k.columns[i]
 		if c.hidden {
 			continue
 		}
-		t.w.WriteString(gap)
-		gap = columnGap
-		pad := strings.Repeat(" ", max(0, c.width-WidthOf(text)))
+		pad := max(0, c.width-cell.width)
 		if c.right {
-			t.w.WriteString(pad)
-		} else {
-			gap = pad + columnGap
+			gap += pad
+			pad = 0
 		}
-		t.w.WriteString(text)
+		line = append(line, spaces[:gap]...)
+		line = append(line, t.text[cell.from:cell.to]...)
+		gap = pad + len(columnGap)
 	}
+	t.w.Write(line)
 }
 
 // WidthOf returns approximately how many columns of a terminal a text takes: two for East Asian

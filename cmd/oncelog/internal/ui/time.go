@@ -111,7 +111,12 @@ func TimeText(ms int64) string {
 	if t.Year() < 0 || t.Year() > 9999 {
 		return fmt.Sprintf("@%d", ms)
 	}
-	return t.Format("2006-01-02T15:04:05.000Z")
+	// Package time has a fast path for this layout, but not for one with a fixed number of decimals.
+	text := t.AppendFormat(make([]byte, 0, 32), time.RFC3339)
+	text = text[:len(text)-len("Z")]
+	n := t.Nanosecond() / 1e6
+	text = append(text, '.', byte('0'+n/100), byte('0'+n/10%10), byte('0'+n%10), 'Z')
+	return string(text)
 }
 
 // Time adds a time. JSON has it in ms since 1970, under the name with "_ms", or null.

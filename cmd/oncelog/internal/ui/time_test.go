@@ -31,3 +31,14 @@ func TestParseDuration(t *testing.T) {
 		}
 	}
 }
+
+func TestTimeText_AgreesWithTheLayout(t *testing.T) {
+	for _, year := range []int{0, 1969, 2026, 9999} {
+		for ms := range 1000 {
+			at := time.Date(year, 12, 31, 23, 59, 58, ms*1e6, time.UTC)
+			if got, want := TimeText(at.UnixMilli()), at.Format("2006-01-02T15:04:05.000Z"); got != want {
+				t.Fatalf("got %s, want %s", got, want)
+			}
+		}
+	}
+}
