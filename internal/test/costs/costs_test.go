@@ -72,6 +72,8 @@ func sectionsOf(t *testing.T) (sections []section) {
 	for _, o := range nodeOperations {
 		sections = append(sections, section{o.name, o.needs, ofClusters, onSite(o, asNode), w})
 	}
+	sections = append(sections, codecSections(w)...)
+	sections = append(sections, commandSections(t, w != nil)...)
 	// These come last, because running clusters would add their allocations to the other rows.
 	trios := map[*sample]*trio{}
 	t.Cleanup(func() {
@@ -199,7 +201,7 @@ func (s section) countWithTwin(t *testing.T, r row, p *sample) *counts {
 	if s.twin != nil {
 		s.twin.answer(&instrumented)
 	}
-	if cost != nil {
+	if cost != nil && cost[statements] == 0 { // A command has counted its own.
 		cost[statements], cost[wakeups] = instrumented[statements], instrumented[wakeups]
 	}
 	return cost

@@ -21,8 +21,8 @@
 //
 // # Add an operation or a shape
 //
-// Add an entry to operations, brokerOperations, nodeOperations, clusterOperations or shapes, and run "make costs". This
-// command writes only the rows of one operation:
+// Add an entry to operations, brokerOperations, nodeOperations, clusterOperations, commandLines or shapes, and run
+// "make costs". This command writes only the rows of one operation:
 //
 //	go test ./internal/test/costs -run 'TestCosts/20_commits$' -costs.update
 //
@@ -34,7 +34,8 @@
 // A test cannot read Go's coverage counters while it runs. The suite therefore adds counters of its own to copies of the
 // product's source files, compiles itself with them, and repeats each operation in that program. The build takes about
 // half a minute of processor time after a change of the product. Statements that depend on the processor or the machine
-// are not counted.
+// are not counted. The command oncelog is built in the same way, and reads a directory on disk. Its rows have only the
+// allocations and the statements of that process, whose functions are not inlined.
 //
 // # Why a busy machine gives the same verdict
 //

@@ -43,17 +43,63 @@ func goCommand(args ...string) string {
 }
 
 // buildInstrumented compiles this suite in dir, with a product that counts its statements, and returns the program.
+func buildInstrumented(dir string) string {
+	files, tags := instrumentPackages(dir, module+"/broker")
+	return compile(dir, files, "test", "-c", "-vet=off", tags)
+}
+
+// exitSource is a file that buildCommand adds to the command.
+const exitSource = `package main
+
+import (
+	"os"
+	"runtime"
+
+	"` + counterPath + `"
+)
+
+func exitWithCounts(code int) {
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	println(m.Mallocs, m.TotalAlloc, counter.Statements)
+	os.Exit(code)
+}
+`
+
+// buildCommand compiles the command oncelog in dir, and returns the program. It prints its counts when it exits.
+func buildCommand(dir string) string {
+	const command = module + "/cmd/oncelog"
+	files, tags := instrumentPackages(dir, command)
+	folder := strings.TrimSpace(goCommand("list", "-f", "{{.Dir}}", command))
+	main, exit := files.Replace[filepath.Join(folder, "main.go")], filepath.Join(dir, "exit.go")
+	source := strings.ReplaceAll(string(must(os.ReadFile(main))), "os.Exit(", "exitWithCounts(")
+	check(os.WriteFile(main, []byte(source), 0o644))
+	check(os.WriteFile(exit, []byte(exitSource), 0o644))
+	files.Replace[filepath.Join(folder, "exit_with_counts.go")] = exit
+	return compile(dir, files, "build", "-buildvcs=false", tags, command)
+}
+
+// compile runs a verb of the go command with an overlay, and returns the program.
+func compile(dir string, files overlay, verb string, args ...string) string {
+	listing, program := filepath.Join(dir, "instrumented.json"), filepath.Join(dir, "instrumented")
+	check(os.WriteFile(listing, must(json.Marshal(files)), 0o644))
+	flags := []string{verb, "-overlay", listing, "-gcflags=" + module + "/...=-l -dwarf=false", "-ldflags=-s -w", "-o", program}
+	goCommand(append(flags, args...)...)
+	return program
+}
+
+// instrumentPackages writes copies of a package and of its dependencies to dir, which count their statements.
 // Package slices is replaced with a copy that counts too, because a call of it often hides a loop.
 //
-// The build leaves out the invariants, whose loops are no cost of the product. Other modules and the standard
+// The tags leave out the invariants, whose loops are no cost of the product. Other modules and the standard
 // library come from Go's build cache.
-func buildInstrumented(dir string) string {
-	files, tags := overlay{Replace: map[string]string{}}, "-tags="
+func instrumentPackages(dir, root string) (files overlay, tags string) {
+	files, tags = overlay{Replace: map[string]string{}}, "-tags="
 	if seeded != nil {
 		files, tags = seeded.overlay(dir), "-tags=plant"
 	}
 	here := must(os.Getwd())
-	list := goCommand("list", tags, "-deps", "-f", "{{range .GoFiles}}{{$.ImportPath}} {{$.Dir}}/{{.}}\n{{end}}", module+"/broker")
+	list := goCommand("list", tags, "-deps", "-f", "{{range .GoFiles}}{{$.ImportPath}} {{$.Dir}}/{{.}}\n{{end}}", root)
 	for line := range strings.Lines(list) {
 		importPath, name, _ := strings.Cut(strings.TrimSpace(line), " ")
 		source, isPatched := files.Replace[name]
@@ -69,10 +115,7 @@ func buildInstrumented(dir string) string {
 		files.Replace[name] = filepath.Join(dir, fmt.Sprintf("%x.go", sha256.Sum256([]byte(name))))
 		check(os.WriteFile(files.Replace[name], instrument(name, must(os.ReadFile(source))), 0o644))
 	}
-	listing, program := filepath.Join(dir, "instrumented.json"), filepath.Join(dir, "instrumented.test")
-	check(os.WriteFile(listing, must(json.Marshal(files)), 0o644))
-	goCommand("test", "-c", "-vet=off", tags, "-overlay", listing, "-gcflags="+module+"/...=-l -dwarf=false", "-ldflags=-s -w", "-o", program)
-	return program
+	return files, tags
 }
 
 // instrument returns a source file that adds to the counts of package counter. All lines keep their numbers.
