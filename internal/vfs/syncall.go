@@ -3,6 +3,7 @@ package vfs
 import (
 	"errors"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"sync"
@@ -27,6 +28,37 @@ func SyncAll(fsys FS, dirs []string) error {
 		return s.SyncAll(dirs)
 	}
 	return errors.ErrUnsupported
+}
+
+// Unsynced is a file system that leaves the syncs of directories and small files to a later SyncAll. It is for new files
+// that count for nothing until then. It still syncs large files, so that SyncAll does not occupy the disk for long.
+type Unsynced struct{ Wrapper }
+
+// unsyncedBytesMax is the size of the largest file that Unsynced does not sync.
+const unsyncedBytesMax = 1 << 20
+
+// SyncDir does nothing.
+func (Unsynced) SyncDir(string) error { return nil }
+
+// OpenFile implements FS.
+func (u Unsynced) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
+	f, err := u.FS.OpenFile(name, flag, perm)
+	if err != nil {
+		return nil, err
+	}
+	return unsyncedFile{FileWrapper{f}}, nil
+}
+
+type unsyncedFile struct{ FileWrapper }
+
+func (f unsyncedFile) Datasync() error { return f.Sync() }
+
+func (f unsyncedFile) Sync() error {
+	size, err := f.Size()
+	if err != nil || size <= unsyncedBytesMax {
+		return err
+	}
+	return f.File.Sync()
 }
 
 // WriteWatch notices failed writes on the file system of a lock, from the moment when the lock was

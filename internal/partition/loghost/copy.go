@@ -11,7 +11,7 @@ import (
 type Copy interface {
 	// Write makes the copy: the log from its start to the high watermark as of CutCopies, in the
 	// state of a log that was closed cleanly. When it returns without error the copy is durable,
-	// except for the name of its directory.
+	// except for the name of its directory and the syncs that a vfs.Unsynced has left out.
 	//
 	// Errors: ErrClosed, also if the topic was deleted meanwhile; ErrNoSpace; that of ctx;
 	// a *CorruptionError if the end of the log cannot be read.

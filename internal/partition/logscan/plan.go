@@ -70,7 +70,7 @@ type Walked struct {
 // Filed reports whether an index file of the segment was read, and had exactly these bytes.
 func (w *Walked) Filed(k segment.Kind, content []byte) bool { return w.filed[k] == sumOf(content) }
 
-// EndsWithInFiles reports whether the index files of a segment that was closed cleanly have only the entries of InFiles.
+// EndsWithInFiles reports whether the index files of a segment that was closed cleanly or just copied have only the entries of InFiles.
 // The time index may also have the entry that closing adds, if the Indexer will put one in its place.
 func (w *Walked) EndsWithInFiles() bool {
 	extra := func(k segment.Kind, entrySize int) int { return w.filed[k].size - w.InFiles[k]*entrySize }

@@ -82,7 +82,7 @@ func (c *Catalog) Snapshot(ctx context.Context, dir string) ([]SnapshotPartition
 	err = c.finish(ctx, func() error {
 		defer done()
 		d := &backupDir{fs: b.fs, source: c.dir}
-		return d.create(c.dir, dir, func() error { return b.write(ctx, d.partial) })
+		return d.create(c.dir, dir, func() error { return b.write(ctx, d.partial, d.lock) })
 	})
 	if err != nil {
 		return nil, err
@@ -90,13 +90,13 @@ func (c *Catalog) Snapshot(ctx context.Context, dir string) ([]SnapshotPartition
 	return b.partitions, nil
 }
 
-// write writes the copy into a directory.
-func (b *backup) write(ctx context.Context, partial string) error {
+// write writes the copy into a locked directory.
+func (b *backup) write(ctx context.Context, partial string, lock *datadir.Lock) error {
 	b.partial = partial
 	if err := b.cut(ctx); err != nil {
 		return err
 	}
-	if err := b.copyPartitions(ctx); err != nil {
+	if err := b.copyDurably(ctx, lock); err != nil {
 		return err
 	}
 	if err := b.writeRoot(ctx); err != nil {
@@ -168,8 +168,27 @@ func (b *backup) findMembers() (err error) {
 	return nil
 }
 
+// copyDurably copies the partitions, and syncs them together if they are many. The order in which their files become
+// durable does not matter, because the copy counts as incomplete until writeRoot. The first SyncAll finds out whether
+// that works on the target. An error of the second fails the backup, even though it may concern another file.
+func (b *backup) copyDurably(ctx context.Context, lock *datadir.Lock) error {
+	dirs := []string{b.partial}
+	if len(b.members) < togetherMin || lock.SyncAll(b.fs, dirs) != nil {
+		return b.copyPartitions(ctx, b.fs)
+	}
+	if err := b.copyPartitions(ctx, vfs.Unsynced{Wrapper: vfs.Wrapper{FS: b.fs}}); err != nil {
+		return err
+	}
+	for _, p := range b.partitions {
+		if p.Refused == nil {
+			dirs = append(dirs, filepath.Join(b.partial, p.String()))
+		}
+	}
+	return lock.SyncAll(b.fs, dirs)
+}
+
 // copyPartitions copies the partitions in parallel. The first error ends all copies.
-func (b *backup) copyPartitions(ctx context.Context) error {
+func (b *backup) copyPartitions(ctx context.Context, fsys vfs.FS) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	copied := make([]SnapshotPartition, len(b.members))
@@ -184,7 +203,7 @@ func (b *backup) copyPartitions(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		copied[i], points[i], err = b.copyPartition(ctx, i)
+		copied[i], points[i], err = b.copyPartition(ctx, fsys, i)
 		if deleted[i] = err != nil && !b.topicExists(b.members[i].Topic); err != nil && !deleted[i] {
 			fail(err)
 		}
@@ -208,8 +227,8 @@ func (b *backup) copyPartitions(ctx context.Context) error {
 	return nil
 }
 
-// copyPartition copies one partition.
-func (b *backup) copyPartition(ctx context.Context, i int) (SnapshotPartition, log.Points, error) {
+// copyPartition copies one partition. It writes through fsys, unless the partition is refused.
+func (b *backup) copyPartition(ctx context.Context, fsys vfs.FS, i int) (SnapshotPartition, log.Points, error) {
 	p := b.members[i]
 	from, to := filepath.Join(b.c.dir, p.String()), filepath.Join(b.partial, p.String())
 	made := SnapshotPartition{Partition: p.Partition, Refused: p.err}
@@ -226,10 +245,10 @@ func (b *backup) copyPartition(ctx context.Context, i int) (SnapshotPartition, l
 	if err := b.fs.Mkdir(to, 0o755); err != nil {
 		return made, log.Points{}, err
 	}
-	if err := copyMetadata(b.fs, from, to); err != nil {
+	if err := copyMetadata(fsys, from, to); err != nil {
 		return made, log.Points{}, err
 	}
-	o := loghost.CopyOptions{FS: b.fs, Dir: to}
+	o := loghost.CopyOptions{FS: fsys, Dir: to}
 	if b.durable {
 		o.Recorded = b.recorded[i].RecoveryPoint
 	}

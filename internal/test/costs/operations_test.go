@@ -46,6 +46,9 @@ var operations = []operation{
 		s.commit()
 		s.count(s.close)
 	}},
+	{name: "Snapshot", needs: needs{touches: everything}, run: func(s *site) {
+		s.count(func() { check(s.store.Snapshot(ctx, "copy")) })
+	}},
 	{name: "an idle minute", needs: needs{walks: allPartitions, why: upkeep}, run: idleMinute},
 	{name: "an idle minute with a waiting reader", needs: needs{touches: partitions, walks: otherPartitions, why: upkeep}, run: func(s *site) {
 		r := newReader(s.store, oncelog.Latest())
