@@ -28,7 +28,6 @@ const (
 	erasure      = "The erasure that follows overwrites what the journal has had since the last one."
 	sealing      = "The last segment is sealed first, which writes its indexes and the state of its producers."
 	upkeep       = "Maintenance looks at all partitions every few seconds."
-	flushWalks   = "Flush looks at all partitions that the producer has used."
 	tableEnds    = "A lookup first looks at the end of each partition of its table."
 	staleOffsets = "A change of topics looks for their offsets in each group."
 )
@@ -70,7 +69,7 @@ var operations = []operation{
 		appends(s)
 	}},
 	{name: "an append and its checkpoint", needs: needs{lists: allPartitions, walks: segments, why: oneFile}, run: checkpoint},
-	{name: "100 calls of Send, each with a Flush", needs: needs{walks: otherPartitions, why: flushWalks}, run: func(s *site) {
+	{name: "100 calls of Send, each with a Flush", run: func(s *site) {
 		s.repeat(100, func() {
 			must(s.producer().SendTo(ctx, first, message))
 			check(s.producer().Flush(ctx))
@@ -136,8 +135,8 @@ var operations = []operation{
 	{name: "100 lookups in a table", needs: needs{walks: partitions, noise: searching, why: tableEnds}, run: lookUp},
 	{name: "100 updates of a table in a pipeline", needs: needs{touches: partitions, walks: producers, noise: searching}, run: updateTable},
 
-	{name: "20 timers, each fired at its time", needs: needs{walks: allPartitions, why: upkeep + "\n" + flushWalks}, run: firedTimers},
-	{name: "20 timers, each cancelled", needs: needs{walks: otherPartitions, why: flushWalks}, run: cancelledTimers},
+	{name: "20 timers, each fired at its time", needs: needs{walks: allPartitions, why: upkeep}, run: firedTimers},
+	{name: "20 timers, each cancelled", run: cancelledTimers},
 	{name: "an idle minute with 200 timers", needs: needs{walks: allPartitions, why: upkeep}, run: idleTimers},
 	{name: "a restart of 200 timers", needs: needs{walks: producers}, run: restartedTimers},
 
