@@ -38,7 +38,7 @@ jobs:
       - if: matrix.target == 'clients'
         run: sudo apt-get update && sudo apt-get install -y g++ gcc kcat libssl-dev make rapidjson-dev zlib1g-dev
       - if: matrix.target == 'tier'
-        uses: mamba-org/setup-micromamba@v2
+        uses: mamba-org/setup-micromamba@v3
       # Ubuntu forbids the user namespaces that Chromium's sandbox needs.
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - name: make ${{ matrix.target }}
@@ -54,7 +54,7 @@ jobs:
           git ls-files -z --others --exclude-standard |
             tar --create --gzip --sparse --file "$RUNNER_TEMP/$TARGET.tar.gz" --exclude bin/oncelog --exclude bin/docker/cache bin --null --files-from -
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: ${{ matrix.target }}-${{ github.run_attempt }}
           path: ${{ runner.temp }}/${{ matrix.target }}.tar.gz

@@ -20,7 +20,7 @@ jobs:
           # go.mod names the first release of this series, which lacks the security fixes.
           go-version: 1.26.x
           check-latest: true
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       - name: Build the archives, and attach them to a draft of the release
         run: make release PUBLISH=1
         shell: bash -el {0}
