@@ -69,4 +69,7 @@ jobs:
         with:
           go-version: 1.26.x
           check-latest: true
-      - run: go run golang.org/x/vuln/cmd/govulncheck@latest ./...
+      # The checker may need a newer Go, whose download setup-go forbids. It runs in a step of its own, because under
+      # "go run" it would check the standard library of that newer Go.
+      - run: GOTOOLCHAIN=auto go install golang.org/x/vuln/cmd/govulncheck@latest
+      - run: govulncheck ./...

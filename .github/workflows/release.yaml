@@ -22,7 +22,8 @@ jobs:
           check-latest: true
       - uses: mamba-org/setup-micromamba@v3
       - name: Build the archives, and attach them to a draft of the release
-        run: make release PUBLISH=1
+        # setup-go sets GOTOOLCHAIN=local, which forbids the search for the newest patch release.
+        run: GOTOOLCHAIN=auto make release PUBLISH=1
         shell: bash -el {0}
         env:
           GITHUB_TOKEN: ${{ secrets.GITHUB_TOKEN }}

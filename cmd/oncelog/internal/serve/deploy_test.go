@@ -92,7 +92,7 @@ func TestDeploy_NewestPatchOfGo(t *testing.T) {
 	}
 	series := regexp.MustCompile(`(?m)^go (\d+\.\d+)`).FindStringSubmatch(read("go.mod"))[1]
 	for name, lines := range map[string][]string{
-		".github/workflows/release.yaml": {"go-version: " + series + ".x", "check-latest: true"},
+		".github/workflows/release.yaml": {"go-version: " + series + ".x", "check-latest: true", "GOTOOLCHAIN=auto make release"},
 		"cmd/oncelog/deploy/Dockerfile":  {"FROM golang:" + series + " AS"},
 	} {
 		for _, line := range lines {
