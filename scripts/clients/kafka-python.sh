@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # The integration tests of kafka-python.
 source "$(dirname "$0")/lib/suite.sh"
-kafka_python_version=3.0.0
+kafka_python_version=3.0.13
 need python3 "Python 3.8 or newer"
 
 install_kafka_python() {

@@ -4,16 +4,16 @@
 source "$(dirname "$0")/lib/suite.sh"
 need npm "Node.js"
 need python3 "Python 3.10 or newer"
-once kafka-python-library-3.0.0 python3 -m pip install --quiet --target . kafka-python==3.0.0 six
+once kafka-python-library-3.0.13 python3 -m pip install --quiet --target . kafka-python==3.0.13 six
 once kafkajs-2.2.4 npm install --no-audit --no-fund kafkajs@2.2.4
-program=$(go_program refused github.com/twmb/franz-go@v1.22.4 github.com/segmentio/kafka-go@v0.4.51 github.com/IBM/sarama@v1.61.1)
+program=$(go_program refused github.com/twmb/franz-go@v1.22.4 github.com/segmentio/kafka-go@v0.4.51 github.com/IBM/sarama@v1.62.0)
 version "5 libraries"
 
 # client LIBRARY ROLE NAME: produces a record to the topic "events", or consumes one in the group NAME.
 client() {
 	case $1 in
 	kafkajs) NODE_PATH=$CACHE/kafkajs-2.2.4/node_modules timeout 60 node "$here/refused.js" "$BROKER" "$2" "$3" ;;
-	kafka-python) PYTHONPATH=$CACHE/kafka-python-library-3.0.0 timeout 60 python3 "$here/refused.py" "$BROKER" "$2" "$3" ;;
+	kafka-python) PYTHONPATH=$CACHE/kafka-python-library-3.0.13 timeout 60 python3 "$here/refused.py" "$BROKER" "$2" "$3" ;;
 	*) timeout 60 "$program" "$1" "$BROKER" "$2" "$3" ;;
 	esac
 }

@@ -2,7 +2,7 @@
 # The functional tests of sarama. They expect five brokers behind the proxies of toxiproxy, at fixed
 # ports. Left out are those that need docker: other clients in Java, stopped brokers.
 source "$(dirname "$0")/lib/suite.sh"
-sarama_version=1.61.1
+sarama_version=1.62.0
 
 install_sarama() {
 	printf 'module suite\n\ngo 1.26.0\n' >go.mod
