@@ -225,6 +225,8 @@ func (c cleaning) RenewStrayTimes(cutoff clock.Cutoff) { c.log.renewStrayTimes(c
 
 func (c cleaning) Flushes() int64 { return c.log.o.Workers.countFlushes() }
 
+func (c cleaning) AppendedBytes() int64 { return c.log.appendedBytes() }
+
 func (c cleaning) Roll() error { return c.log.Roll() }
 
 func (c cleaning) Create(ctx context.Context, base int64) (cleaned *segment.Cleaned, err error) {

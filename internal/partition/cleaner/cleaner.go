@@ -80,6 +80,7 @@ type Cleaner struct {
 	offsets  offsetWriter
 	deadline atomic.Pointer[time.Time] // nil until Hurry
 	isBehind atomic.Bool
+	lead     atomic.Pointer[lead] // of the last look
 
 	mu sync.Mutex // leaf
 	// Guarded by mu.

@@ -73,8 +73,8 @@
 // # Pace
 //
 // The cleaner yields to appends at the work.Pace. While they are being flushed, it works in small steps and pauses
-// between them. Larger writes delay appends, and smaller ones slow the cleaner down for little gain. The pace does not
-// rise with the backlog, because a cleaner that falls behind mostly reads more and does not write more.
+// between them. Larger writes delay appends, and smaller ones slow the cleaner down for little gain. The runs of a look
+// do not pause while they lose their lead over the writers of compacted logs, or the disk would fill up.
 //
 // # Erasure
 //

@@ -47,6 +47,8 @@ type Log interface {
 	RenewStrayTimes(cutoff clock.Cutoff)
 	// Flushes returns a number that changes whenever appends to any log of the store are flushed.
 	Flushes() int64
+	// AppendedBytes returns the number of bytes that were appended since the log was opened. It takes no lock.
+	AppendedBytes() int64
 	// Roll begins a new segment, unless the active one is empty.
 	Roll() error
 	// Shortfall returns how many more bytes must be free for a replacement of a size, or 0 if it may fit.

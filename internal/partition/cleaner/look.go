@@ -72,6 +72,7 @@ func (c *Cleaner) due(ctx context.Context, running map[storage.TopicPartition]bo
 	targets, ranks := c.store.Targets(), map[storage.TopicPartition]float64{}
 	isHurried := c.deadline.Load() != nil
 	c.forgetOthers(targets)
+	c.lead.Store(newLead(targets))
 	for _, t := range targets {
 		if ctx.Err() != nil {
 			return nil

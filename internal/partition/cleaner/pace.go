@@ -29,6 +29,7 @@ type pace struct {
 	limit     int64              // Options.BytesPerSecond; negative: no pauses
 	bandwidth *bandwidth.Limiter // of all runs together; nil unless limit is positive
 	appends   work.Pace          // set by begin
+	lead      *lead              // nil: the run yields to appends whatever the backlog
 	progress  func(done, total int64)
 
 	done, total int64 // bytes read
@@ -50,6 +51,7 @@ func (p *pace) begin(l Log) {
 
 func (p *pace) read(n int) error {
 	p.done += int64(n)
+	p.lead.add(int64(n))
 	return p.wrote(n)
 }
 
@@ -86,10 +88,12 @@ func (p *pace) sleep(pause time.Duration) error {
 	return context.Cause(p.ctx)
 }
 
+func (p *pace) isUnpaced() bool { return p.limit < 0 || (p.limit == 0 && p.lead.isLost()) }
+
 // pause returns how long to wait after the step that ends now.
 func (p *pace) pause(now time.Time) time.Duration {
 	switch {
-	case p.limit < 0:
+	case p.isUnpaced():
 		return 0
 	case p.limit > 0:
 		return p.bandwidth.Reserve(int(p.pending), now.Sub(p.began))
@@ -101,8 +105,47 @@ func (p *pace) pause(now time.Time) time.Duration {
 // appends waits for all that the device got before it. So while there are flushes, the pieces are
 // small and each ends a step.
 func (p *pace) piece() (int, error) {
-	if p.limit < 0 || !p.appends.IsBusy(time.Now()) {
+	if p.isUnpaced() || !p.appends.IsBusy(time.Now()) {
 		return segment.PieceBytesMax, nil
 	}
 	return busyPieceBytes, p.step()
 }
+
+// leadFactor is how many times as fast as its logs grow the cleaner must read, or it stops yielding to appends. It reads the
+// dirty part twice, so the next look then finds about half as much.
+const leadFactor = 4
+
+// lead compares what the runs of a look have read with what all compacted logs have grown by meanwhile. It is safe for
+// concurrent use.
+type lead struct {
+	targets []Target
+	before  int64 // the result of appended at the look
+	read    atomic.Int64
+	lost    atomic.Bool
+}
+
+func newLead(targets []Target) *lead {
+	l := &lead{targets: targets}
+	l.before = l.appended()
+	return l
+}
+
+func (l *lead) appended() (bytes int64) {
+	for i := range l.targets {
+		bytes += l.targets[i].Log.AppendedBytes()
+	}
+	return bytes
+}
+
+// add counts bytes that were read. It visits the logs only once for each stepBytes, and does nothing for nil.
+func (l *lead) add(n int64) {
+	if l == nil {
+		return
+	}
+	if read := l.read.Add(n); read%stepBytes < n {
+		l.lost.Store((l.appended()-l.before)*leadFactor > read)
+	}
+}
+
+// isLost reports whether the cleaner is too slow. It is false for nil.
+func (l *lead) isLost() bool { return l != nil && l.lost.Load() }

@@ -61,6 +61,7 @@ func (c *Cleaner) clean(ctx context.Context, t Target, req Request, why purpose)
 	r.pace = pace{ctx: ctx, limit: c.options.BytesPerSecond, bandwidth: c.bandwidth, progress: req.Progress}
 	if why != forCompact {
 		r.pace.deadline = &c.deadline
+		r.pace.lead = c.lead.Load()
 	}
 	defer r.filter.close()
 	began := time.Now()
