@@ -12,7 +12,7 @@ func (f *Frontiers) checkOrderLocked() {
 	if !invariant.Enabled {
 		return
 	}
-	invariant.Held(&f.mu)
+	invariant.Held(&f.mu.Uncounted)
 	now := f.load()
 	isOrdered := now.LogStart <= now.LastStable && now.LastStable <= now.HighWatermark && now.HighWatermark <= now.LogEnd
 	if !isOrdered || now.Durable > now.LogEnd {
