@@ -56,9 +56,9 @@ type Options struct {
 	// segment, and each partition flushes its own files.
 	Direct bool
 
-	// MappedBytes limits how much of the segments is memory-mapped at a time. Reader.Scan and
-	// fetches with InPlace map segments read-only, in windows of 16 MiB that each take 32 MiB of
-	// address space. The mapped pages belong to the page cache, but they count as resident memory of
+	// MappedBytes limits how much of the segments is memory-mapped at a time. Reader.Scan, busy
+	// tables and fetches with InPlace map segments read-only, in windows of 16 MiB that each take 32 MiB
+	// of address space. The mapped pages belong to the page cache, but they count as resident memory of
 	// the process. A writable store unmaps a window that has been idle for 20 s. At the limit, a
 	// read of 256 KiB or more replaces the least recently used window, and smaller reads copy their
 	// data. The default is 4 GiB, or 256 MiB on 32-bit systems, and at most 256 GiB are used.

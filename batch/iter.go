@@ -15,6 +15,9 @@ const recordSizeMin = 7
 // and timestamps, because Kafka stores them. The zero value is ready for use. Reuse a
 // Records: it then allocates nothing in steady state. Do not copy it while it is in use.
 type Records struct {
+	//lint:ignore U1000 owner.Inside uses it.
+	recordsAccess
+
 	// Limit is the largest size of the decompressed records, in bytes; 0:
 	// DefaultDecompressedMax. Set it before Reset.
 	Limit int

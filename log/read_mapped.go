@@ -15,7 +15,8 @@ import (
 //     broker passes mapped bytes only to the kernel.
 //   - The rest of a truncated file's last page reads as zeros. The last nonzero byte of the result is read
 //     again after each use.
-//   - A page fault blocks a runtime thread. A range is mapped only if mincore reports it as cached.
+//   - A page fault blocks a runtime thread. A range is mapped only if mincore reports it as cached. For the lookups
+//     of a busy table, that report may be a second old; see segment.Peeks.
 //   - Mappings consume page tables. Their total is limited, and idle windows are unmapped.
 //   - A segment may be deleted during a read. The result keeps its window until it is closed.
 //   - A truncation replaces bytes. Truncate cuts only above the high watermark, and replicas get copies. After

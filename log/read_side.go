@@ -35,6 +35,7 @@ type readSide struct {
 
 	shownEnded      sync.Map // ids of producers whose transactions ShowEnded ended
 	markers         farMarkers
+	peeks           segment.Peeks
 	hasWrongIndexes atomic.Bool // see scheduleIndexes
 	resetMu         sync.Mutex  // held while Reset has no segment for readers; see awaitReset
 	metrics         counters

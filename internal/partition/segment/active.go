@@ -42,7 +42,7 @@ var ErrNoSpace = vfs.ErrNoSpace
 // must sync the directory before records in the segment count as durable. After
 // ErrNoSpace there is no file.
 func Create(env *Environment, base, limit int64, interval int, prepared bool, room int64) (*Segment, error) {
-	s := &Segment{Base: base, env: env}
+	s := newSegment(env, base, Paths{})
 	path := s.Path(KindLog)
 	if prepared {
 		if err := env.FS.Rename(filepath.Join(env.Dir, PreparedName), path); err != nil {
@@ -128,7 +128,7 @@ func RemovePrepared(env *Environment) error {
 // Continue opens the last segment of a log for appends. x has its indexes up to size.
 // Without write, for read-only logs, it only serves readers.
 func Continue(env *Environment, f SegmentFiles, x *Indexer, txns *index.Txn, size, limit int64, write bool) (*Segment, error) {
-	s := &Segment{Base: f.Base, env: env, paths: f.Paths}
+	s := newSegment(env, f.Base, f.Paths)
 	opened, err := s.openLog(write)
 	if err != nil {
 		return nil, fmt.Errorf("open segment %d: %w", f.Base, err)
@@ -142,7 +142,7 @@ func ContinueLater(env *Environment, f SegmentFiles, x *Indexer, txns *index.Txn
 	if env.Files == nil { // only with a limit are files opened on demand
 		return Continue(env, f, x, txns, size, limit, write)
 	}
-	s := &Segment{Base: f.Base, env: env, paths: f.Paths}
+	s := newSegment(env, f.Base, f.Paths)
 	s.resume(&writableFile{segment: s, write: write}, x, txns, size, min(size, f.Size), limit)
 	return s, nil
 }

@@ -4,6 +4,7 @@ import (
 	"math"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -19,6 +20,7 @@ type Files struct {
 	blockBytes atomic.Int64 // of the loaded blocks
 	sweptAt    atomic.Int64 // ms: when CloseIdle last looked at the files
 
+	created time.Time
 	limits  WindowLimits // set by WithWindows
 	windows ring         // those that segments hold
 	mapped  atomic.Int32 // all windows, and the places that are reserved for them
@@ -27,7 +29,7 @@ type Files struct {
 // NewFiles returns a Files with limits for open sealed segments and for open files of
 // segments that are written. More are open only while they are in use.
 func NewFiles(sealed, active int) *Files {
-	return &Files{sealed: ring{limit: max(sealed, 1)}, active: ring{limit: max(active, 1)}, filed: ring{limit: math.MaxInt32}}
+	return &Files{created: time.Now(), sealed: ring{limit: max(sealed, 1)}, active: ring{limit: max(active, 1)}, filed: ring{limit: math.MaxInt32}}
 }
 
 // blockBytesMax limits the loaded blocks of a store. With the default interval, they index 16 GiB of batches.

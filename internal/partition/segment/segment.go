@@ -3,6 +3,7 @@ package segment
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"sync"
@@ -53,7 +54,9 @@ type Environment struct {
 type Segment struct {
 	// Set by Open or Create.
 	Base int64
-	env  *Environment
+	// Serial differs from that of every segment which this one replaces, or which replaces it.
+	Serial uint32
+	env    *Environment
 
 	size    atomic.Int64 // size of the complete, published batches in bytes
 	synced  atomic.Int64 // bytes known to be on the device
@@ -92,6 +95,16 @@ type Segment struct {
 
 	timesMu sync.Mutex // guards times, and additions to the indexes; taken before mu
 	times   *Times     // immutable once set for a sealed segment
+}
+
+var (
+	segmentCount atomic.Uint32
+	// serialFactor is odd, so serial numbers do not repeat, and random, so no producer can guess how they differ.
+	serialFactor = rand.Uint32() | 1
+)
+
+func newSegment(env *Environment, base int64, paths Paths) *Segment {
+	return &Segment{Base: base, Serial: segmentCount.Add(1) * serialFactor, env: env, paths: paths}
 }
 
 // Times has the first and the greatest timestamp of a segment.
@@ -190,7 +203,7 @@ func (h *Handle) close() error {
 // OpenSealed returns a sealed segment of a listing. Its files are opened at the first
 // Acquire.
 func OpenSealed(env *Environment, f SegmentFiles) *Segment {
-	s := &Segment{Base: f.Base, env: env, paths: f.Paths}
+	s := newSegment(env, f.Base, f.Paths)
 	s.size.Store(f.Size)
 	s.synced.Store(f.Size)
 	return s

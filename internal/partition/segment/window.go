@@ -40,6 +40,8 @@ type Window struct {
 
 	refs atomic.Int32 // of its segment and of readers; 0: unmapped
 	used atomic.Bool  // since the last check of Files
+
+	cached atomic.Pointer[cachedBytes] // for Peek; nil before its first check
 }
 
 // windowList has the windows of a segment.
@@ -60,13 +62,10 @@ func (s *Segment) Mapped(h *Handle, pos, n int64) ([]byte, *Window) {
 	}
 	stride := files.limits.Stride
 	start := pos - pos%stride
-	if pos+n > start+2*stride || !s.buffer.Load().IsFiled(pos+n) {
+	if pos+n > start+2*stride || s.buffer.Load().Filed(pos+n) < pos+n {
 		return nil, nil
 	}
-	w := s.windows.acquire(start)
-	if w == nil && !s.windows.closed.Load() && files.reserveWindow(n) {
-		w = s.openWindow(h, start)
-	}
+	w := s.window(h, start, n)
 	if w == nil {
 		return nil, nil
 	}
@@ -76,6 +75,15 @@ func (s *Segment) Mapped(h *Handle, pos, n int64) ([]byte, *Window) {
 		return nil, nil
 	}
 	return b, w
+}
+
+// window acquires the window at pos for a read of n bytes, and maps it if necessary. It returns nil if it cannot.
+func (s *Segment) window(h *Handle, pos, n int64) *Window {
+	w := s.windows.acquire(pos)
+	if w == nil && !s.windows.closed.Load() && s.env.Files.reserveWindow(n) {
+		w = s.openWindow(h, pos)
+	}
+	return w
 }
 
 // openWindow maps the window at pos, for which the caller has reserved a place, and acquires it.

@@ -205,6 +205,9 @@ func (v *View) NextBatch() (b batch.Batch, aborted bool, err error) {
 // reaches another batch or the end of the result.
 func (v *View) Record() *batch.Record { return v.records.Record() }
 
+// Decoder returns what has decoded Record, and the number of bytes that follow its batch in the result.
+func (v *View) Decoder() (_ *batch.Records, following int) { return &v.records, len(v.rest) }
+
 // Batch returns the batch that contains Record.
 func (v *View) Batch() batch.Batch { return v.batch }
 
