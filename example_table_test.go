@@ -13,7 +13,7 @@ import (
 )
 
 var tableConfig = oncelog.TopicConfig{
-	Cleanup: oncelog.CleanupCompact, SegmentBytes: 128 << 20, IndexIntervalBytes: 1024, CompactionLagMax: time.Hour,
+	Cleanup: oncelog.CleanupCompact, SegmentBytes: 128 << 20, CompactionLagMax: time.Hour,
 }
 
 var forADay = oncelog.TopicConfig{

@@ -120,7 +120,7 @@ func (t *Txn) unlessLost(err error) error {
 	return nil
 }
 
-// tableBatchBytes is the size of a table's batches. A lookup reads one whole, and smaller ones would save it little.
+// tableBatchBytes is the size of a table's batches. After a cleaning, the first lookup in each reads it whole.
 const tableBatchBytes = 4 << 10
 
 // sendRow is Producer.send for a record of a table. It returns the record's partition. The caller holds the gate.

@@ -117,7 +117,7 @@ func (t *Timers) Prepare() error {
 	if _, err := t.rules(&t.to); err != nil {
 		return err
 	}
-	// A load reads the tombstones too, so they go soon. A lookup reads from the last index entry on.
+	// A load reads the tombstones too, so they go soon. After a cleaning, a lookup reads from an index entry on.
 	return cmp.Or(t.createFailed(), t.create(t.pendingName, catalog.TopicConfig{Cleanup: storage.CleanupCompact,
 		CompactionLagMax: time.Hour, TombstoneAge: 10 * time.Minute, BatchBytesMax: timerBytesMax, IndexIntervalBytes: 1024}))
 }

@@ -69,7 +69,7 @@ func keyOf(dst []byte, n int) []byte {
 
 // fill writes a value for each key, in batches as small as those of Output.Put, and the input of the updates.
 func (r *round) fill(ctx context.Context) error {
-	config := oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, SegmentBytes: 128 << 20, IndexIntervalBytes: 1024}
+	config := oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, SegmentBytes: 128 << 20}
 	err := errors.Join(r.store.CreateTopic(ctx, stateTopic, config), r.store.CreateTopic(ctx, inputTopic, oncelog.TopicConfig{}))
 	if err != nil {
 		return err

@@ -198,7 +198,7 @@ func (v *View) check(by Attempt, at stage) (lost *row, blocker *writer, err erro
 		return nil, nil, nil
 	}
 	for i := 0; i < len(v.rows) && v.isRead; i++ { // The cache misses then overlap.
-		t.touched += t.index.touch(v.rows[i].digest)
+		t.index.touch(v.rows[i].digest)
 	}
 	var all history
 	var isReplayed, isWhole bool

@@ -2,8 +2,8 @@
 // put keys serializable.
 //
 // The log is the only copy of the values. A [Table] has an index in memory from the hash of a key to the partition and
-// offset of its newest record, and no file or goroutine. A lookup first reads the new records, and then one batch. A
-// [Registry] shares one Table between all users of a topic. [Private] is the table of the timers.
+// offset of its newest record, and no file or goroutine. A lookup first reads the new records, and then its own; see hint.
+// A [Registry] shares one Table between all users of a topic. [Private] is the table of the timers.
 //
 // An index on disk would save the reading at each start. But it would be a second copy of the keys, which replication,
 // backups and erasure would all have to cover.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"hash/maphash"
 	"math/bits"
+	"slices"
 )
 
 // Digest stands for a key, in 80 bits. With 100 million keys, the probability that any two have the same digest is
@@ -36,29 +37,44 @@ type place struct {
 	offset    int64
 }
 
-// index maps a digest and a partition to an offset. It has no pointers for the garbage collector to follow. It grows and
+// entry is what an index knows about a digest in one partition.
+type entry struct {
+	place
+	hint hint
+}
+
+// index maps a digest and a partition to an entry. It has no pointers for the garbage collector to follow. It grows and
 // shrinks one shard at a time, so that neither takes long or needs much memory.
 type index struct {
 	shards [shardCount]shard
 	count  int // of the entries
 	slots  int
+	queued int // updates that the entries lack; see queue.go
 	// partitionBits is how many bits of a slot have the partition. The offset gets the others, so a topic with one partition
 	// can have 2^55 records, and one with a thousand partitions 2^45 in each.
 	partitionBits int
 	slotsKept     int // A shard with at most so many slots does not shrink.
+
+	touched uint64 // keeps the compiler from removing the read of touch
 }
 
-// shard is a hash table with linear probing, which is between a quarter and four fifths full.
+// shard is a hash table with linear probing, whose entries ascend by Digest.High. So a search is short even if the shard is
+// seven eighths full, and a resize is one pass in order. No search wraps around, because the last slot is empty.
 type shard struct {
 	slots []slot
+	homes int // the slots at which a search can begin
 	count int
+	queue queue
 }
 
 // slot is an entry, or zero. From its top, rest has a set bit, the offset, the partition and the lower byte of Digest.Low.
-type slot struct{ high, rest uint64 }
+type slot struct {
+	high, rest uint64
+	hint       hint
+}
 
 const (
-	slotBytes = 16
+	slotBytes = 24
 	placeBits = 55
 	slotUsed  = 1 << 63
 )
@@ -66,14 +82,18 @@ const (
 // offsetLimit returns the first offset that does not fit into a slot if a topic has n partitions.
 func offsetLimit(n int) int64 { return 1 << (placeBits - bits.Len(uint(n-1))) }
 
-func (x *index) pack(low uint8, at place) uint64 {
-	number := uint64(at.offset)<<x.partitionBits | uint64(at.partition)
-	return slotUsed | number<<8 | uint64(low)
+func (x *index) slotOf(d Digest, e entry) slot {
+	number := uint64(e.offset)<<x.partitionBits | uint64(e.partition)
+	return slot{d.High, slotUsed | number<<8 | uint64(uint8(d.Low)), e.hint}
 }
 
-func (x *index) placeOf(e slot) place {
+func (x *index) entryOf(e slot) entry {
 	number := (e.rest &^ slotUsed) >> 8
-	return place{int(number & (1<<x.partitionBits - 1)), int64(number >> x.partitionBits)}
+	return entry{place{int(number & (1<<x.partitionBits - 1)), int64(number >> x.partitionBits)}, e.hint}
+}
+
+func (e slot) digest(shard int) Digest {
+	return Digest{e.high, uint16(shard)<<8 | uint16(uint8(e.rest))}
 }
 
 func (e slot) is(d Digest) bool { return e.high == d.High && uint8(e.rest) == uint8(d.Low) }
@@ -82,26 +102,28 @@ func (x *index) shardOf(d Digest) *shard { return &x.shards[d.shard()] }
 
 // home returns the slot at which the search for a digest begins.
 func (s *shard) home(high uint64) int {
-	i, _ := bits.Mul64(high, uint64(len(s.slots)))
+	i, _ := bits.Mul64(high, uint64(s.homes))
 	return int(i)
 }
 
-func (s *shard) after(i int) int {
-	if i+1 == len(s.slots) {
-		return 0
+// first returns the first slot that can have a digest.
+func (s *shard) first(d Digest) int {
+	i := s.home(d.High)
+	for s.slots[i].rest != 0 && s.slots[i].high < d.High {
+		i++
 	}
-	return i + 1
+	return i
 }
 
-// find appends the places of a digest to dst. There is at most one in each partition.
-func (x *index) find(dst []place, d Digest) []place {
+// find appends the entries of a digest to dst. There is at most one in each partition.
+func (x *index) find(dst []entry, d Digest) []entry {
 	s := x.shardOf(d)
 	if s.count == 0 {
 		return dst
 	}
-	for i := s.home(d.High); s.slots[i].rest != 0; i = s.after(i) {
+	for i := s.first(d); s.slots[i].rest != 0 && s.slots[i].high == d.High; i++ {
 		if s.slots[i].is(d) {
-			dst = append(dst, x.placeOf(s.slots[i]))
+			dst = append(dst, x.entryOf(s.slots[i]))
 		}
 	}
 	return dst
@@ -111,70 +133,100 @@ func (x *index) find(dst []place, d Digest) []place {
 func (x *index) appendDigests(dst []Digest, shard int) []Digest {
 	for _, e := range x.shards[shard].slots {
 		if e.rest != 0 {
-			dst = append(dst, Digest{e.high, uint16(shard)<<8 | uint16(uint8(e.rest))})
+			dst = append(dst, e.digest(shard))
 		}
 	}
 	return dst
 }
 
-// search returns the slot that has a digest in a partition, or the empty one that would get it.
-func (x *index) search(s *shard, d Digest, partition int) int {
-	for i := s.home(d.High); ; i = s.after(i) {
-		e := s.slots[i]
-		if e.rest == 0 || (e.is(d) && x.placeOf(e).partition == partition) {
-			return i
+// search returns the slot that has a digest in a partition, or the one that would get it.
+func (x *index) search(s *shard, d Digest, partition int) (i int, isFound bool) {
+	if s.homes == 0 {
+		return 0, false
+	}
+	for i = s.first(d); s.slots[i].rest != 0 && s.slots[i].high == d.High; i++ {
+		if s.slots[i].is(d) && x.entryOf(s.slots[i]).partition == partition {
+			return i, true
 		}
 	}
+	return i, false
 }
 
-// touch reads the first slot of a digest, which brings it into the processor's cache. The result has no meaning.
-func (x *index) touch(d Digest) uint64 {
-	s := x.shardOf(d)
-	if s.count == 0 {
-		return 0
+// touch reads the first slot of a digest, which brings it into the processor's cache.
+func (x *index) touch(d Digest) {
+	if s := x.shardOf(d); s.count > 0 {
+		x.touched += s.slots[s.home(d.High)].rest
 	}
-	return s.slots[s.home(d.High)].rest
 }
 
-// put sets the offset of a digest in a partition.
-func (x *index) put(d Digest, at place) {
+// put sets the entry of a digest in a partition.
+func (x *index) put(d Digest, e entry) {
 	s := x.shardOf(d)
-	if s.count*5 >= len(s.slots)*4 {
-		x.resize(s)
+	if s.isFullWith(s.count) {
+		x.resize(s, s.count)
 	}
-	e := &s.slots[x.search(s, d, at.partition)]
-	if e.rest == 0 {
+	i, isFound := x.search(s, d, e.partition)
+	if !isFound {
+		free := i
+		for s.slots[free].rest != 0 {
+			free++
+		}
+		x.keepLastEmpty(s, free)
+		copy(s.slots[i+1:free+1], s.slots[i:free])
 		s.count++
 		x.count++
 	}
-	*e = slot{d.High, x.pack(uint8(d.Low), at)}
+	s.slots[i] = x.slotOf(d, e)
+}
+
+// set is put, or remove for a tombstone.
+func (x *index) set(d Digest, e entry, isTombstone bool) {
+	if isTombstone {
+		x.remove(d, e.partition)
+	} else {
+		x.put(d, e)
+	}
+}
+
+// keepLastEmpty adds slots if the last one is about to be used.
+func (x *index) keepLastEmpty(s *shard, used int) {
+	if used == len(s.slots)-1 {
+		s.slots = slices.Concat(s.slots, make([]slot, slotsMin))
+		x.slots += slotsMin
+	}
+}
+
+// renew sets the hint of a digest, if its entry has that place.
+func (x *index) renew(d Digest, e entry) {
+	s := x.shardOf(d)
+	if i, isFound := x.search(s, d, e.partition); isFound && x.entryOf(s.slots[i]).place == e.place {
+		s.slots[i].hint = e.hint
+	}
 }
 
 // remove removes the entry of a digest in a partition, if there is one.
 func (x *index) remove(d Digest, partition int) {
 	s := x.shardOf(d)
-	if s.count == 0 {
-		return
-	}
-	hole := x.search(s, d, partition)
-	if s.slots[hole].rest == 0 {
+	hole, isFound := x.search(s, d, partition)
+	if !isFound {
 		return
 	}
 	// A search ends at an empty slot, so each later entry whose search passes the hole moves into it.
-	n := len(s.slots)
-	for i := s.after(hole); s.slots[i].rest != 0; i = s.after(i) {
-		fromHome := (i - s.home(s.slots[i].high) + n) % n
-		fromHole := (i - hole + n) % n
-		if fromHome >= fromHole {
-			s.slots[hole] = s.slots[i]
-			hole = i
-		}
+	for ; s.slots[hole+1].rest != 0 && s.home(s.slots[hole+1].high) <= hole; hole++ {
+		s.slots[hole] = s.slots[hole+1]
 	}
 	s.slots[hole] = slot{}
 	s.count--
 	x.count--
-	if s.count*4+slotsMin*2 < n && n > x.slotsKept {
-		x.resize(s)
+	x.shrink(s)
+}
+
+func (s *shard) isFullWith(count int) bool { return count*8 >= s.homes*7 }
+
+// shrink resizes a shard that is less than a quarter full, unless its queue has more entries for it.
+func (x *index) shrink(s *shard) {
+	if s.count*4+slotsMin*2 < s.homes && s.homes > x.slotsKept && s.queue.count == 0 {
+		x.resize(s, s.count)
 	}
 }
 
@@ -184,14 +236,14 @@ func (x *index) removeIf(isGone func(place) bool) {
 		s := &x.shards[k]
 		before := s.count
 		for i, e := range s.slots {
-			if e.rest != 0 && isGone(x.placeOf(e)) {
+			if e.rest != 0 && isGone(x.entryOf(e).place) {
 				s.slots[i] = slot{}
 				s.count--
 			}
 		}
 		if s.count < before {
 			x.count -= before - s.count
-			x.resize(s) // That also closes the holes.
+			x.resize(s, s.count) // That also closes the holes.
 		}
 	}
 }
@@ -199,20 +251,19 @@ func (x *index) removeIf(isGone func(place) bool) {
 // slotsMin is the size of a shard that has been used. It leaves an empty slot in the fullest shard.
 const slotsMin = 8
 
-// resize makes a shard three fifths full, so a key takes 20 to 27 bytes while the table grows.
-func (x *index) resize(s *shard) {
+// resize makes a shard seven ninths full with count entries, so a key takes 28 to 31 bytes while the table grows.
+func (x *index) resize(s *shard, count int) {
 	old := s.slots
-	s.slots = make([]slot, s.count*5/3+slotsMin)
+	s.homes = count*9/7 + slotsMin
+	s.slots = make([]slot, s.homes+min(s.homes/64, 32))
 	x.slots += len(s.slots) - len(old)
+	i := -1
 	for _, e := range old {
-		if e.rest == 0 {
-			continue
+		if e.rest != 0 {
+			i = max(i+1, s.home(e.high))
+			x.keepLastEmpty(s, i)
+			s.slots[i] = e
 		}
-		i := s.home(e.high)
-		for s.slots[i].rest != 0 {
-			i = s.after(i)
-		}
-		s.slots[i] = e
 	}
 }
 
@@ -226,7 +277,7 @@ func (x *index) widen(n int) {
 		slots := x.shards[k].slots
 		for i, e := range slots {
 			if e.rest != 0 {
-				slots[i].rest = wide.pack(uint8(e.rest), x.placeOf(e))
+				slots[i] = wide.slotOf(e.digest(k), x.entryOf(e))
 			}
 		}
 	}

@@ -3,11 +3,12 @@ package table
 import (
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"testing"
 )
 
 // TestIndex_AgreesWithMap compares random operations with a map. The digests are few and close together, so that searches
-// are long and wrap around the end of a shard.
+// are long and reach the end of a shard.
 func TestIndex_AgreesWithMap(t *testing.T) {
 	type identity struct {
 		digest    Digest
@@ -34,7 +35,7 @@ func TestIndex_AgreesWithMap(t *testing.T) {
 				maps.DeleteFunc(model, func(_ identity, offset int64) bool { return offset%3 == 0 })
 			case (n < 170) == isGrowing:
 				model[id] = rng.Int64N(2) * (offsetLimit(64) - 1 - rng.Int64N(9))
-				x.put(id.digest, place{id.partition, model[id]})
+				x.put(id.digest, entryAt(id.partition, model[id]))
 			default:
 				delete(model, id)
 				x.remove(id.digest, id.partition)
@@ -49,6 +50,9 @@ func TestIndex_AgreesWithMap(t *testing.T) {
 			for _, d := range digests {
 				for _, at := range x.find(nil, d) {
 					got[identity{d, at.partition}] = at.offset
+					if at != entryAt(at.partition, at.offset) {
+						t.Fatalf("seed %d, step %d: the entry %v has another hint", seed, step, at)
+					}
 				}
 			}
 			if !maps.Equal(got, model) {
@@ -58,20 +62,77 @@ func TestIndex_AgreesWithMap(t *testing.T) {
 	}
 }
 
+// entryAt returns an entry whose hint follows from its place.
+func entryAt(partition int, offset int64) entry {
+	return entry{place{partition, offset}, hint{uint32(partition), uint32(offset)}}
+}
+
+func digestOfNumber(n int) Digest { return DigestOf([]byte{byte(n), byte(n >> 8), byte(n >> 16)}) }
+
 func TestIndex_MemoryFollowsKeys(t *testing.T) {
 	const keys = 200_000
 	var x index
-	digest := func(n int) Digest { return DigestOf([]byte{byte(n), byte(n >> 8), byte(n >> 16)}) }
 	for n := range keys {
-		x.put(digest(n), place{0, int64(n)})
-		if each := x.slots * slotBytes / x.count; n >= keys/4 && each > 30 {
-			t.Fatalf("each of %d keys takes %d bytes, want at most 30", x.count, each)
+		x.put(digestOfNumber(n), entryAt(0, int64(n)))
+		if each := x.slots * slotBytes / x.count; n >= keys/4 && each > 32 {
+			t.Fatalf("each of %d keys takes %d bytes, want at most 32", x.count, each)
 		}
 	}
 	for n := range keys {
-		x.remove(digest(n), 0)
+		x.remove(digestOfNumber(n), 0)
 	}
 	if bytes := x.slots * slotBytes; x.count != 0 || bytes > 128<<10 {
 		t.Errorf("after all keys were removed, %d entries take %d bytes", x.count, bytes)
+	}
+}
+
+// TestIndex_QueuesAgreeWithMap also checks that repeated keys do not pile up in the queues.
+func TestIndex_QueuesAgreeWithMap(t *testing.T) {
+	const partitions = 3
+	for _, keys := range []int{1, 3000, 50_000} {
+		rng := rand.New(rand.NewPCG(uint64(keys), 0))
+		var x index
+		x.widen(partitions)
+		model := map[[2]int]entry{} // by key and partition
+		for offset := range int64(400_000) {
+			key, e := rng.IntN(keys), entryAt(rng.IntN(partitions), offset)
+			isTombstone := rng.IntN(4) == 0
+			model[[2]int{key, e.partition}] = e
+			if isTombstone {
+				delete(model, [2]int{key, e.partition})
+			}
+			x.enqueue(digestOfNumber(key), e, isTombstone)
+			if most := len(model)*3/2 + 4*chunkSlots*shardCount; x.count+x.queued > most {
+				t.Fatalf("%d keys have %d entries and %d updates in queues", len(model), x.count, x.queued)
+			}
+		}
+		for shard := range shardCount {
+			x.drain(shard)
+		}
+		if x.count != len(model) || x.queued != 0 {
+			t.Fatalf("the index has %d entries and %d updates in queues, want %d and none", x.count, x.queued, len(model))
+		}
+		for id, want := range model {
+			if got := x.find(nil, digestOfNumber(id[0])); !slices.Contains(got, want) {
+				t.Fatalf("key %d of %d is at %v, want %v", id[0], keys, got, want)
+			}
+		}
+	}
+}
+
+func TestIndex_LoadSizesShardsOnce(t *testing.T) {
+	const keys = 500_000
+	var x index
+	for n := range keys {
+		x.enqueue(digestOfNumber(n), entryAt(0, int64(n)), false)
+	}
+	if x.queued < keys*9/10 {
+		t.Errorf("only %d of %d different keys have waited in queues", x.queued, keys)
+	}
+	for shard := range shardCount {
+		x.drain(shard)
+	}
+	if each := float64(x.slots) * slotBytes / keys; each > 32 {
+		t.Errorf("each key takes %.1f bytes, want at most 32", each)
 	}
 }

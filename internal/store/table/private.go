@@ -91,9 +91,9 @@ func (p *Private) IsChanged(d Digest) bool {
 // of Has, because its cache misses overlap.
 func (p *Private) CountIndexed(digests []Digest) (n int) {
 	for _, d := range digests {
-		p.table.touched += p.table.index.touch(d)
+		p.table.index.touch(d)
 	}
-	var few [2]place
+	var few [2]entry
 	for _, d := range digests {
 		n += min(len(p.table.index.find(few[:0], d)), 1)
 	}

@@ -71,7 +71,7 @@ func (v *View) replayPartition(all *history, nth int, next int64) (isWhole bool)
 				delete(ongoing, b.ProducerID())
 			}
 			for records.Reset(b); !b.IsControl() && records.Next(); {
-				u := updateOf(records.Record())
+				u := updateOf(records.Record(), hint{})
 				if _, isUsed := v.byKey[u.digest]; isUsed && u.offset >= next {
 					*all = append(*all, replayed{u.digest, place{nth, u.offset}, b.ProducerID(), u.isTombstone, o})
 				}

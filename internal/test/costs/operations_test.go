@@ -28,7 +28,6 @@ const (
 	erasure      = "The erasure that follows overwrites what the journal has had since the last one."
 	sealing      = "The last segment is sealed first, which writes its indexes and the state of its producers."
 	upkeep       = "Maintenance looks at all partitions every few seconds."
-	tableEnds    = "A lookup first looks at the end of each partition of its table."
 	staleOffsets = "A change of topics looks for their offsets in each group."
 )
 
@@ -132,7 +131,7 @@ var operations = []operation{
 			s.count(func() { open().Close() })
 		}
 	}},
-	{name: "100 lookups in a table", needs: needs{walks: partitions, noise: searching, why: tableEnds}, run: lookUp},
+	{name: "100 lookups in a table", needs: needs{noise: searching}, run: lookUp},
 	{name: "100 updates of a table in a pipeline", needs: needs{touches: partitions, walks: producers, noise: searching}, run: updateTable},
 
 	{name: "20 timers, each fired at its time", needs: needs{walks: allPartitions, why: upkeep}, run: firedTimers},

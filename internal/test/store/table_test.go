@@ -477,7 +477,7 @@ func TestTable_WarnsOnceOfLargeBatches(t *testing.T) {
 		if strings.Contains(logged.String(), "slow") {
 			t.Errorf("one large record or the batches of a default producer cause a warning:\n%s", &logged)
 		}
-		b.writer = newProducer(t, b.Store, oncelog.ProducerOptions{BatchBytes: 1 << 20})
+		b.writer = newProducer(t, b.Store, oncelog.ProducerOptions{BatchBytes: 1 << 20, Compression: batch.CodecSnappy})
 		b.setAll(500, value)
 		wantEntries(t, table, "1", value, "2", value)
 		if strings.Count(logged.String(), "lookups in a table are slow") != 1 {

@@ -616,7 +616,7 @@ func TestTable_MemoryOfOngoingTransaction(t *testing.T) {
 		must(must(tx.Send(t.Context(), "state", entry("last", "3"))).Wait(t.Context()))
 		ongoing := bytesPerKey()
 		check(tx.Abort(t.Context()))
-		if after := bytesPerKey(); hidden > 30 || ongoing < hidden+32 || ongoing > hidden+50 || after > hidden+3 {
+		if after := bytesPerKey(); hidden > 32+(2<<20)/keys || ongoing < hidden+40 || ongoing > hidden+55 || after > hidden+3 {
 			t.Errorf("a key takes %d bytes behind a transaction, %d while that has it too, and then %d", hidden, ongoing, after)
 		}
 	})

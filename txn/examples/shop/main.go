@@ -91,7 +91,7 @@ func run(ctx context.Context, store *oncelog.Store, set settings, serve func(con
 func createTopics(ctx context.Context, store *oncelog.Store) error {
 	// A table is compacted often, and soon forgets its deleted keys. That bounds what the next start has to read.
 	table := oncelog.TopicConfig{
-		Cleanup: oncelog.CleanupCompact, SegmentBytes: 128 << 20, IndexIntervalBytes: 1024,
+		Cleanup: oncelog.CleanupCompact, SegmentBytes: 128 << 20,
 		CompactionLagMax: 10 * time.Minute, TombstoneAge: 10 * time.Minute,
 	}
 	topics := map[string]oncelog.TopicConfig{"orders": {}, "payments": {}, "receipts": {}, "prices": table, "status": table, "waiting": table}
