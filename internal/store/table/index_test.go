@@ -126,7 +126,7 @@ func TestIndex_LoadSizesShardsOnce(t *testing.T) {
 	for n := range keys {
 		x.enqueue(digestOfNumber(n), entryAt(0, int64(n)), false)
 	}
-	if x.queued < keys*9/10 {
+	if x.queued < keys*3/4 {
 		t.Errorf("only %d of %d different keys have waited in queues", x.queued, keys)
 	}
 	for shard := range shardCount {

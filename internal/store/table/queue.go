@@ -17,6 +17,10 @@ const chunkSlots = 64
 func (x *index) enqueue(d Digest, e entry, isTombstone bool) {
 	s := x.shardOf(d)
 	q := &s.queue
+	if q.count == 0 && s.count < chunkSlots { // A small table needs no queues.
+		x.set(d, e, isTombstone)
+		return
+	}
 	if q.count%chunkSlots == 0 {
 		keys := x.shards[0].count
 		if d.shard() == 0 || s.count+q.count > keys+keys/8+2*chunkSlots {

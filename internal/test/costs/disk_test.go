@@ -1,6 +1,7 @@
 package costs
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"runtime"
@@ -8,12 +9,15 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // disk is a file system in memory that counts its calls, its flushes and its bytes.
 type disk struct {
 	*oncelog.MemFS
 	ignored []string // the names of files that are not counted
+	// hasWindows lets segments be mapped, which MemFS does not offer.
+	hasWindows bool
 
 	calls, flushes, read, written atomic.Int64
 	mapped                        atomic.Int64 // the memory that MemFS has allocated for mappings, which a real file system does not need
@@ -124,6 +128,25 @@ func (f *file) Map(size int64, writable bool) (oncelog.Mapping, error) {
 	}
 	return &mapping{m, f.disk}, nil
 }
+
+func (f *file) OpenWindow(_, _ int64) (vfs.Window, error) {
+	if !f.disk.hasWindows {
+		return nil, errors.ErrUnsupported
+	}
+	return window{f}, nil
+}
+
+// window counts each question to the kernel as a call, which reads nothing.
+type window struct{ file *file }
+
+func (w window) Load(pos, n int64) ([]byte, error) {
+	b := make([]byte, n)
+	w.file.disk.mapped.Add(n)
+	_, err := w.file.call().ReadAt(b, pos)
+	return b, err
+}
+
+func (window) Close() error { return nil }
 
 type mapping struct {
 	oncelog.Mapping

@@ -28,6 +28,7 @@ const (
 	erasure      = "The erasure that follows overwrites what the journal has had since the last one."
 	sealing      = "The last segment is sealed first, which writes its indexes and the state of its producers."
 	upkeep       = "Maintenance looks at all partitions every few seconds."
+	tableEnds    = "The check for conflicts looks at the end of each partition of the table."
 	staleOffsets = "A change of topics looks for their offsets in each group."
 )
 
@@ -131,7 +132,12 @@ var operations = []operation{
 			s.count(func() { open().Close() })
 		}
 	}},
-	{name: "100 lookups in a table", needs: needs{noise: searching}, run: lookUp},
+	{name: "100 lookups in a table", needs: needs{noise: searching}, run: func(s *site) { lookUp(s, 100) }},
+	{name: "2,000 lookups in a table whose segments can be mapped", needs: needs{walks: segments, noise: searching}, run: func(s *site) {
+		s.disk.hasWindows = true
+		lookUp(s, 2000)
+	}},
+	{name: "20 transactions that read and put a row", needs: needs{lists: partitions, noise: searching, why: tableEnds}, run: changeRow},
 	{name: "100 updates of a table in a pipeline", needs: needs{touches: partitions, walks: producers, noise: searching}, run: updateTable},
 
 	{name: "20 timers, each fired at its time", needs: needs{walks: allPartitions, why: upkeep}, run: firedTimers},
@@ -522,14 +528,34 @@ func tableOfOrders(s *site) func() keyedTable {
 	}
 }
 
-func lookUp(s *site) {
+func lookUp(s *site, times int) {
 	open := tableOfOrders(s)
 	if open == nil {
 		return
 	}
 	table := open()
 	defer table.Close()
-	s.repeat(100, func() { expect("bytes of the value", len(must(table.Get(ctx, message.Key))), len(value)) })
+	s.repeat(times, func() { expect("bytes of the value", len(must(table.Get(ctx, message.Key))), len(value)) })
+}
+
+// rowChanger has the methods of oncelog.Txn for tables, which earlier releases lack.
+type rowChanger interface {
+	Get(context.Context, *oncelog.Table, []byte) ([]byte, error)
+	Put(context.Context, *oncelog.Table, []byte, []byte) error
+}
+
+func changeRow(s *site) {
+	if !reflect.TypeFor[*oncelog.Txn]().Implements(reflect.TypeFor[rowChanger]()) {
+		return
+	}
+	table := tableOfOrders(s)().(*oncelog.Table)
+	defer table.Close()
+	s.repeat(20, func() {
+		check(s.store.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error {
+			rows := any(tx).(rowChanger)
+			return rows.Put(ctx, table, message.Key, must(rows.Get(ctx, table, message.Key)))
+		}))
+	})
 }
 
 // updateTable counts a pipeline that reads and writes 100 keys of a table that is open already.
