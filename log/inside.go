@@ -69,7 +69,7 @@ func (in inside) Thaw() { in.Of.thaw() }
 // Ended reports whether the log is closed, or refuses appends because it will be.
 func (in inside) Ended() bool { return in.Of.life.ended() }
 
-// CountIn makes c count every move of a frontier, and the closing of the log. All calls must pass the same c.
+// CountIn makes c count every move of a frontier, and the end of Close. All calls must pass the same c.
 func (in inside) CountIn(c *changes.Count) { in.Of.front.CountIn(c) }
 
 // Frozen reports whether a Freeze keeps appends out. The configuration may have changed

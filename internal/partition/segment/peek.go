@@ -13,7 +13,8 @@ import (
 //
 //   - It has many such reads. Only every peeksPerCheck-th pread checks its window, and only if those came within trustTime.
 //   - The window was wholly cached at most trustTime ago.
-//   - No check has missed a page of the log within trustTime. That happens all the time if the log is larger than memory.
+//   - No check has missed a page of the log within trustTime. In a log that is larger than memory, the next checks miss
+//     one again.
 const (
 	peeksPerCheck = 128
 	trustTime     = time.Second
@@ -59,19 +60,19 @@ func (s *Segment) Peek(dst []byte, pos int64, p *Peeks) int {
 // peekMapped fills dst from a window that is trusted, and reports whether it has done so.
 func (s *Segment) peekMapped(dst []byte, pos int64, p *Peeks) bool {
 	from := pos % s.env.Files.limits.Stride
-	w := s.windows.acquire(pos - from)
+	w := s.windows.find(pos - from)
 	if w == nil {
 		return false
 	}
-	defer w.Release()
 	cached := w.cached.Load()
 	if cached == nil || from+int64(len(dst)) > int64(len(cached.b)) {
 		return false
 	}
 	now := s.env.Files.trustClock()
-	if now >= cached.until || now < p.coldUntil.Load() {
+	if now >= cached.until || now < p.coldUntil.Load() || !w.acquire() {
 		return false
 	}
+	defer w.Release()
 	if copyMapped(dst, cached.b[from:]) != nil {
 		p.coldUntil.Store(now + int64(trustTime))
 		return false
@@ -89,7 +90,7 @@ func copyMapped(dst, mapped []byte) (err error) {
 func (s *Segment) checkWindow(h *Handle, pos int64, p *Peeks) {
 	now := s.env.Files.trustClock()
 	until := now + int64(trustTime)
-	if p.busyUntil.Swap(until) <= now {
+	if p.busyUntil.Swap(until) <= now || now < p.coldUntil.Load() {
 		return
 	}
 	stride := s.env.Files.limits.Stride

@@ -104,3 +104,17 @@ func TestPeek_ReadsFileAfterFault(t *testing.T) {
 		b.wantMapped("after a fault", 10, false)
 	})
 }
+
+func TestPeek_UntrustedWindowIsIdle(t *testing.T) {
+	withPeekBed(t, func(b *peekBed) {
+		b.peekMany(10, 0)
+		for range 2 {
+			time.Sleep(10 * time.Second)
+			b.peek(10)
+			b.env.Files.UnmapIdle()
+		}
+		if b.mem.Windows() != 0 {
+			b.Error("reads that use pread keep a window mapped")
+		}
+	})
+}

@@ -79,11 +79,13 @@ func (s *Segment) Mapped(h *Handle, pos, n int64) ([]byte, *Window) {
 
 // window acquires the window at pos for a read of n bytes, and maps it if necessary. It returns nil if it cannot.
 func (s *Segment) window(h *Handle, pos, n int64) *Window {
-	w := s.windows.acquire(pos)
-	if w == nil && !s.windows.closed.Load() && s.env.Files.reserveWindow(n) {
-		w = s.openWindow(h, pos)
+	if w := s.windows.find(pos); w != nil && w.acquire() {
+		return w
 	}
-	return w
+	if s.windows.closed.Load() || !s.env.Files.reserveWindow(n) {
+		return nil
+	}
+	return s.openWindow(h, pos)
 }
 
 // openWindow maps the window at pos, for which the caller has reserved a place, and acquires it.
@@ -169,24 +171,29 @@ func (l *windowList) all() []*Window {
 	return nil
 }
 
-// acquire returns the window at pos with a reference, or nil.
-func (l *windowList) acquire(pos int64) *Window {
+// find returns the window at pos without a reference, or nil.
+func (l *windowList) find(pos int64) *Window {
 	for _, w := range l.all() {
-		if w.pos == pos && tryRef(&w.refs) {
-			if !w.used.Load() {
-				w.used.Store(true)
-			}
+		if w.pos == pos {
 			return w
 		}
 	}
 	return nil
 }
 
+// acquire adds a reference to a window, and counts it as used. It returns false if the window is unmapped.
+func (w *Window) acquire() bool {
+	if !w.used.Load() {
+		w.used.Store(true)
+	}
+	return tryRef(&w.refs)
+}
+
 // add adds a window, unless the list is closed or another reader was faster.
 func (l *windowList) add(w *Window) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.closed.Load() || slices.ContainsFunc(l.all(), func(other *Window) bool { return other.pos == w.pos }) {
+	if l.closed.Load() || l.find(w.pos) != nil {
 		return false
 	}
 	list := append(slices.Clip(l.all()), w)
