@@ -23,7 +23,7 @@ const hintBytesMax = 64 << 10
 
 // origin says where a batch ends.
 type origin struct {
-	serial uint32 // of their segment
+	serial uint32 // of its segment
 	end    int64
 }
 

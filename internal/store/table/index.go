@@ -233,6 +233,7 @@ func (x *index) shrink(s *shard) {
 // removeIf removes the entries for whose places isGone is true. It visits all slots.
 func (x *index) removeIf(isGone func(place) bool) {
 	for k := range x.shards {
+		x.drain(k)
 		s := &x.shards[k]
 		before := s.count
 		for i, e := range s.slots {
@@ -274,6 +275,7 @@ func (x *index) widen(n int) {
 		return
 	}
 	for k := range x.shards {
+		x.drain(k)
 		slots := x.shards[k].slots
 		for i, e := range slots {
 			if e.rest != 0 {

@@ -102,6 +102,13 @@ func TestIndex_QueuesAgreeWithMap(t *testing.T) {
 				delete(model, [2]int{key, e.partition})
 			}
 			x.enqueue(digestOfNumber(key), e, isTombstone)
+			switch offset {
+			case 100_000:
+				x.widen(2 * partitions)
+			case 200_000:
+				x.removeIf(func(at place) bool { return at.offset%2 == 0 })
+				maps.DeleteFunc(model, func(_ [2]int, e entry) bool { return e.offset%2 == 0 })
+			}
 			if most := len(model)*3/2 + 4*chunkSlots*shardCount; x.count+x.queued > most {
 				t.Fatalf("%d keys have %d entries and %d updates in queues", len(model), x.count, x.queued)
 			}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/oncelog/oncelog"
@@ -169,4 +170,29 @@ func TestTable_SeesEachChangeOfManyPartitions(t *testing.T) {
 			t.Errorf("a lookup in a closed store returns %v", err)
 		}
 	})
+}
+
+// The cleaner overtakes the table, which therefore loads again although no log has changed since it was current.
+func TestTable_LookupsDuringSecondLoad(t *testing.T) {
+	sample.Slow(t)
+	b, _ := tableOnDisk(t, oncelog.Options{})
+	check(b.AddPartitions(t.Context(), "state", 2))
+	b.setIn(1, "kept", "1")
+	b.setAll(1000, "0")
+	table := openState(t, b.Store)
+	for round := 0; round < 100 && !t.Failed(); round++ {
+		for n := range 3 {
+			b.setAll(1000, fmt.Sprint(round, n))
+		}
+		must(b.Compact(t.Context(), stateTP, oncelog.CompactOptions{Active: true}))
+		var lookups sync.WaitGroup
+		for range 2 {
+			lookups.Go(func() {
+				for range 3000 { // Each has a goroutine, so that new ones begin while others wait for the load.
+					lookups.Go(func() { wantEntries(t, table, "kept", "1") })
+				}
+			})
+		}
+		lookups.Wait()
+	}
 }
