@@ -31,7 +31,7 @@ func (c *Count) NoneSince(mark uint64) bool { return c.begun.Load()+1 == mark }
 // that. Who only reads may lock Uncounted.
 type Mutex struct {
 	Uncounted sync.Mutex
-	count     *Count // nil: nobody has asked for one
+	count     *Count // nil until CountIn
 }
 
 // Lock locks m, and begins a change.
