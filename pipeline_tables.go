@@ -289,7 +289,8 @@ func (w *pipelineWorker) replay(lost *table.Conflict) error {
 		r.losingSince = time.Now()
 		w.countMax = max(w.count, 1)
 	case losses >= lossesMin && time.Since(r.losingSince) > losingTimeMax:
-		return fmt.Errorf("%w; the worker has kept losing for over %v, so check that its handler writes that key only with its Output", lost, losingTimeMax)
+		return fmt.Errorf("%w; the worker has kept losing for over %v, so check that its handler writes that key only with its Output, "+
+			"and that no producer changes it all the time", lost, losingTimeMax)
 	default:
 		w.countMax = max(w.count/2, 1)
 	}
@@ -331,7 +332,8 @@ func (w *pipelineWorker) judgeReplays(lost *table.Conflict) {
 		r.turnsLeft = turnsMax
 		w.replayWarning.Do(func() {
 			w.store.warnings().Warn("a pipeline handles most records twice, or makes its workers take turns, because others change the same keys; "+
-				"the result is right, but it is faster if each key has one writer, as in an input that is partitioned by those keys", "group", w.o.Group, "error", lost)
+				"the result is right, but it is faster if each key has one writer, as in an input that is partitioned by those keys; "+
+				"keep the keys of other producers in a table that the pipeline only reads", "group", w.o.Group, "error", lost)
 		})
 	}
 	r.kept = 0
