@@ -26,7 +26,8 @@ func (r *Registry) OpenPrivate(name string, work *Work) (*Private, error) {
 }
 
 // Load waits for the ongoing transactions with await, which returns once the ends are stable. It then reads the topic,
-// and shows each record to each. From time to time it calls afterRead, when the index has exactly the records so far.
+// and shows each record to each. It calls afterRead from time to time and at the end, when the table has exactly the
+// records so far.
 func (p *Private) Load(ctx context.Context, await func(context.Context, []End) error, each func(Digest, *batch.Record), afterRead func()) error {
 	ends, err := p.table.Ends(ctx)
 	if err == nil {
@@ -37,7 +38,11 @@ func (p *Private) Load(ctx context.Context, await func(context.Context, []End) e
 	}
 	p.table.each, p.table.afterRead = each, afterRead
 	defer func() { p.table.each, p.table.afterRead = nil, nil }()
-	return p.table.Follow(ctx)
+	if err := p.table.Follow(ctx); err != nil {
+		return err
+	}
+	afterRead()
+	return nil
 }
 
 // Follow must be called after each commit, because the methods without a context read nothing.
@@ -76,6 +81,9 @@ func (p *Private) Has(d Digest) bool {
 	if r := p.changed(d); r != nil {
 		return !r.isDeleted
 	}
+	if p.table.index.queued > 0 {
+		p.table.index.drain(d.shard())
+	}
 	var few [4]recent
 	var fewValues [2]located
 	return len(p.table.values(fewValues[:0], d, p.table.tail.find(few[:0], d), nil)) > 0
@@ -100,7 +108,12 @@ func (p *Private) CountIndexed(digests []Digest) (n int) {
 	return n
 }
 
-// Len returns the number of keys, or false while the index lacks some changes.
+// Len returns the number of keys, or false while the index lacks some changes. During Load it may be an estimate.
 func (p *Private) Len() (keys int, isKnown bool) {
-	return p.table.index.count, p.work.puts == 0 && p.table.tail.records.count == 0
+	x := &p.table.index
+	keys = x.count
+	if x.queued > 0 {
+		keys = x.shards[0].count * shardCount
+	}
+	return keys, p.work.puts == 0 && p.table.tail.records.count == 0
 }

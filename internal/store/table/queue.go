@@ -13,7 +13,7 @@ type queue struct {
 
 const chunkSlots = 64
 
-// enqueue is put or remove for an index that no lookup uses before its shards are drained.
+// enqueue is put or remove for an index in which each shard is drained before a lookup uses it.
 func (x *index) enqueue(d Digest, e entry, isTombstone bool) {
 	s := x.shardOf(d)
 	q := &s.queue

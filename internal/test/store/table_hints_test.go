@@ -196,3 +196,39 @@ func TestTable_LookupsDuringSecondLoad(t *testing.T) {
 		lookups.Wait()
 	}
 }
+
+func TestTable_EachReadsCompressedBatchesOnce(t *testing.T) {
+	withTableBed(t, oncelog.Options{}, nil, func(t *testing.T, b tableBed) {
+		const keys = 5000
+		plain := b.writer
+		b.writer = newProducer(t, b.Store, oncelog.ProducerOptions{Compression: batch.CodecSnappy, BatchBytes: 16 << 10})
+		b.setAll(keys, "old")
+		b.setAll(keys/2, "new")
+		b.writer = plain
+		b.set("7", "plain")
+		b.set("8", noValue)
+		want := map[string]string{}
+		for n := range keys {
+			want[fmt.Sprint(n)] = []string{"new", "old"}[n/(keys/2)]
+		}
+		want["7"] = "plain"
+		delete(want, "8")
+		delete(want, "4999")
+
+		table := openState(t, b.Store)
+		before := b.Metrics().Reads
+		check(table.Each(t.Context(), nil, func(key, value []byte) error {
+			if string(key) == "4998" { // The next record is in the batch that Each has read.
+				b.set("4999", noValue)
+			}
+			if string(value) != want[string(key)] {
+				t.Errorf("the key %s has %q, want %q", key, value, want[string(key)])
+			}
+			delete(want, string(key))
+			return nil
+		}))
+		if reads := b.Metrics().Reads - before; len(want) > 0 || reads > 50 {
+			t.Errorf("Each has missed %d rows, in %d reads", len(want), reads)
+		}
+	})
+}
