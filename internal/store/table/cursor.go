@@ -28,7 +28,8 @@ func (c *cursor) close() {
 
 // moveTo reads the batch of a record, unless the cursor is in that batch and before the record.
 func (c *cursor) moveTo(at located, gaps int64, isUnflushed bool) error {
-	if c.log == at.log && c.gaps == gaps && c.next <= at.offset && at.offset <= c.batch.LastOffset() {
+	isValid := c.log == at.log && c.gaps == gaps && at.offset >= at.log.Frontiers().LogStart
+	if isValid && c.next <= at.offset && at.offset <= c.batch.LastOffset() {
 		return nil
 	}
 	c.close()

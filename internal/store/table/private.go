@@ -108,12 +108,14 @@ func (p *Private) CountIndexed(digests []Digest) (n int) {
 	return n
 }
 
-// Len returns the number of keys, or false while the index lacks some changes. During Load it may be an estimate.
+// Len returns the number of keys, or false while the index lacks some changes. During Load it counts those of the index,
+// which is an estimate until the last call of afterRead.
 func (p *Private) Len() (keys int, isKnown bool) {
 	x := &p.table.index
 	keys = x.count
 	if x.queued > 0 {
 		keys = x.shards[0].count * shardCount
 	}
-	return keys, p.work.puts == 0 && p.table.tail.records.count == 0
+	isLoading := p.table.afterRead != nil
+	return keys, isLoading || (p.work.puts == 0 && p.table.tail.records.count == 0)
 }

@@ -232,3 +232,23 @@ func TestTable_EachReadsCompressedBatchesOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestTable_EachLeavesOutExpiredRowsOfItsBatch(t *testing.T) {
+	withTableBed(t, oncelog.Options{}, nil, func(t *testing.T, b tableBed) {
+		check(b.ChangeTopic(t.Context(), "state", func(c *oncelog.TopicConfig) error {
+			c.Cleanup |= oncelog.CleanupDelete
+			return nil
+		}))
+		b.writer = newProducer(t, b.Store, oncelog.ProducerOptions{Compression: batch.CodecSnappy})
+		b.setAll(1000, "1")
+		rows := 0
+		check(openState(t, b.Store).Each(t.Context(), nil, func(_, _ []byte) error {
+			rows++
+			_, err := must(b.Find(stateTP)).DeleteRecords(t.Context(), 5)
+			return err
+		}))
+		if rows != 996 {
+			t.Errorf("Each shows %d rows, want the first and the 995 that have not expired", rows)
+		}
+	})
+}
