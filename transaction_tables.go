@@ -92,7 +92,9 @@ func (t *Txn) enterView(ctx context.Context, of *Table) (*table.View, error) {
 		p.gate.RUnlock()
 		return nil, t.explainTimeout(err)
 	}
-	t.usesTables.Store(true)
+	if !t.usesTables.Swap(true) {
+		t.claims.Use(ctx)
+	}
 	return p.tables.View(index), nil
 }
 
@@ -243,6 +245,7 @@ func markAsRerun(ctx, claiming context.Context) context.Context {
 // await returns nil when the function may run again.
 func (r *reruns) await(lost *table.Conflict) error {
 	if r.claims.Acquire(r.limited, lost) == nil {
+		r.claims.ExpireUnlessUsed()
 		return nil
 	}
 	return fmt.Errorf("%w, after this error: %w", cmp.Or(r.caller.Err(), context.Cause(r.limited)), lost.Final())
@@ -250,5 +253,5 @@ func (r *reruns) await(lost *table.Conflict) error {
 
 func (r *reruns) end() {
 	r.cancel()
-	r.claims.Release()
+	r.claims.Suspend() // Release would race with a goroutine that the function has left in Use.
 }

@@ -15,8 +15,8 @@ import (
 // be repeated puts no key that another one has claimed. So a second attempt with the same keys almost always wins. Claims
 // only ensure progress, and the check does not rely on them.
 //
-// Callers claim their keys in one order, and while they have no transaction, so they cannot deadlock. The zero value and
-// nil have no claims. It is for one goroutine at a time.
+// Callers claim their keys in one order, and before their transaction uses a table, so they cannot deadlock. The zero value
+// and nil have no claims. It is for one goroutine at a time.
 type Claims struct {
 	wanted   []claimKey // of all attempts that have failed in a row, sorted
 	failures int
@@ -54,7 +54,8 @@ const (
 	pauseMin             = 50 * time.Microsecond
 	pauseMax             = 20 * time.Millisecond
 	// claimTime is how long claims last at most, so that a function that hangs does not keep its keys.
-	claimTime = 10 * time.Second
+	claimTime  = 10 * time.Second
+	unusedTime = time.Millisecond // see ExpireUnlessUsed
 )
 
 // pause returns a random time that grows with n.
@@ -74,6 +75,26 @@ func (c *Claims) Acquire(ctx context.Context, lost *Conflict) error {
 	if c.failures > failuresWithoutPause {
 		_ = wait.Sleep(ctx, pause(c.failures))
 	}
+	return c.claimAll(ctx)
+}
+
+// ExpireUnlessUsed follows Acquire, and ends the claims unless Use is called soon. Otherwise a function that begins with slow
+// work would make all others lose meanwhile, and could wait for a turn or a lock that a caller of Use has. Claiming only in
+// Use would make all losers wait inside their transactions.
+func (c *Claims) ExpireUnlessUsed() { c.expiry.Reset(unusedTime) }
+
+// Use precedes a transaction's first use of a table. If the claims have expired, it waits for them until ctx ends.
+func (c *Claims) Use(ctx context.Context) {
+	if !c.AreHeld() || c.expiry.Reset(claimTime) {
+		return
+	}
+	c.Suspend()
+	if c.claimAll(ctx) == nil && c.failures > failuresWithoutPause {
+		_ = wait.Sleep(ctx, pause(c.failures)) // A commit that has passed its check can end meanwhile.
+	}
+}
+
+func (c *Claims) claimAll(ctx context.Context) error {
 	n := 0
 	for n < len(c.wanted) && ctx.Err() == nil && c.claim(ctx, c.wanted[n]) {
 		n++

@@ -359,6 +359,74 @@ func TestRunPool_ConflictsCostNoAttempt(t *testing.T) {
 	})
 }
 
+// The function calls a backend before it reads. Its second run must hold the key from the read on, and not before.
+func TestRerun_ClaimsBeginAtFirstRead(t *testing.T) {
+	for name, run := range map[string]func(tableBed, *oncelog.Table, func(rowTxn) error){
+		"Transact": func(b tableBed, table *oncelog.Table, f func(rowTxn) error) {
+			wantIs(b.t, b.transact(b.t.Context(), table, f), nil)
+		},
+		"RunPool": func(b tableBed, table *oncelog.Table, f func(rowTxn) error) {
+			pool := &poolBed{Store: b.Store, t: b.t, attempts: map[string][]attempt{}}
+			check(b.CreateTopic(b.t.Context(), "dead", oncelog.TopicConfig{}))
+			pool.runFor(time.Minute, oncelog.PoolOptions{}, func(ctx context.Context, _ *oncelog.Delivery, tx *oncelog.Txn) error {
+				return f(rowTxn{tx, ctx, table})
+			})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRows(t, oncelog.Options{}, []string{"job"}, func(t *testing.T, b tableBed, table *oncelog.Table) {
+				var requests sync.WaitGroup
+				request := func() {
+					time.Sleep(100 * time.Millisecond)
+					wantIs(t, b.transact(t.Context(), table, func(tx rowTxn) error { return tx.add("a", 1) }), nil)
+				}
+				var seen []string
+				run(b, table, func(tx rowTxn) error {
+					if len(seen) == 1 {
+						requests.Go(request)
+					}
+					time.Sleep(time.Second)
+					seen = append(seen, tx.get("a"))
+					if len(seen) <= 2 {
+						requests.Go(request)
+					}
+					time.Sleep(time.Second)
+					return tx.add("a", 10)
+				})
+				requests.Wait()
+				if want := []string{"1", "3"}; !slices.Equal(seen, want) {
+					t.Errorf("the function has read %q, want %q", seen, want)
+				}
+				wantEntries(t, table, "a", "14")
+			})
+		})
+	}
+}
+
+// The reruns have all turns of Transact when they wait for a key, so the call that has claimed it gets no turn.
+func TestTransact_SlowRerunsBesideQuickOnes(t *testing.T) {
+	withRows(t, oncelog.Options{}, nil, func(t *testing.T, b tableBed, table *oncelog.Table) {
+		holder := b.begin("a", "1")
+		var calls sync.WaitGroup
+		for n := range 200 {
+			calls.Go(func() {
+				wantIs(t, b.transact(t.Context(), table, func(tx rowTxn) error {
+					time.Sleep(time.Duration(min(n%10, 1)) * 100 * time.Millisecond)
+					return tx.add("a", 1)
+				}), nil)
+			})
+		}
+		time.Sleep(time.Second)
+		check(holder.Commit(t.Context()))
+		began := time.Now()
+		calls.Wait()
+		if took := time.Since(began); took > 2*time.Second {
+			t.Errorf("the reruns have taken %v", took)
+		}
+		wantEntries(t, table, "a", "201")
+	})
+}
+
 // Whatever has read a commit returns only after its flush, and fails with it.
 func TestTable_UnflushedCommit(t *testing.T) {
 	for _, fails := range []bool{false, true} {
