@@ -308,7 +308,7 @@ func (c *client) interfere(ctx context.Context) error {
 
 // maintain compacts a table, and sometimes adds a partition to a table or an input.
 func (c *client) maintain(ctx context.Context) error {
-	if rand.IntN(8) == 0 {
+	if rand.IntN(3) == 0 {
 		if err := c.addPartition(ctx); err != nil {
 			return err
 		}
