@@ -177,10 +177,13 @@ func (t *Txn) unlessOutdated(ctx context.Context, failure error) error {
 	err := p.lock(ctx)
 	if err == nil {
 		defer p.gate.Unlock()
-		if p.usable(t) != nil { // It has ended, or has passed its check.
+		err = p.usable(t)
+		switch {
+		case err == nil:
+			err = p.tables.CheckReads(ctx, t.attempt())
+		case !p.closed || t.committed.Load() || isAny(failure, stops): // It has ended, or has passed its check.
 			return failure
 		}
-		err = p.tables.CheckReads(ctx, t.attempt())
 	}
 	if _, isConflict := err.(*table.Conflict); isConflict {
 		_ = t.unlessLost(err)

@@ -13,10 +13,12 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -686,6 +688,69 @@ func TestTable_MemoryOfOngoingTransaction(t *testing.T) {
 		check(tx.Abort(t.Context()))
 		if after := bytesPerKey(); hidden > 32+(2<<20)/keys || ongoing < hidden+40 || ongoing > hidden+55 || after > hidden+3 {
 			t.Errorf("a key takes %d bytes behind a transaction, %d while that has it too, and then %d", hidden, ongoing, after)
+		}
+	})
+}
+
+// A function may have read a commit that the stop of the store loses, so its error is no answer for the caller.
+func TestTransact_ErrorAfterStopIsNoAnswer(t *testing.T) {
+	withRows(t, oncelog.Options{}, nil, func(t *testing.T, b tableBed, table *oncelog.Table) {
+		errTaken := errors.New("the name is taken")
+		p := newProducer(t, b.Store, oncelog.ProducerOptions{TransactionalID: "registry"})
+		for _, c := range []struct {
+			transact func(context.Context, func(context.Context, *oncelog.Txn) error) error
+			close    func(context.Context) error
+		}{{p.Transact, p.Close}, {b.Transact, b.Close}} {
+			err := c.transact(t.Context(), func(ctx context.Context, tx *oncelog.Txn) error {
+				must(tx.Get(ctx, table, []byte("name")))
+				_ = c.close(wait.Spent())
+				return errTaken
+			})
+			if errors.Is(err, errTaken) || !errors.Is(err, oncelog.ErrClosed) {
+				t.Errorf("Transact returns %v, want ErrClosed", err)
+			}
+		}
+	})
+}
+
+// endsAtLook is a context that is cancelled right after one call of Err.
+type endsAtLook struct {
+	context.Context
+	cancel context.CancelFunc
+	looks  atomic.Int64 // before that one; negative: it never comes
+}
+
+func (c *endsAtLook) Err() error {
+	err := c.Context.Err()
+	if c.looks.Add(-1) == -1 {
+		c.cancel()
+		synctest.Wait()
+	}
+	return err
+}
+
+// Whenever the context ends, the error of a function is not returned without the check of what it has read.
+func TestTransact_ErrorAtEndOfContextIsChecked(t *testing.T) {
+	withRows(t, oncelog.Options{}, nil, func(t *testing.T, b tableBed, table *oncelog.Table) {
+		errOutdated := errors.New("the value is outdated")
+		for looks := range int64(5) {
+			ctx := &endsAtLook{}
+			ctx.Context, ctx.cancel = context.WithCancel(t.Context())
+			ctx.looks.Store(-1)
+			runs := 0
+			err := b.Transact(ctx, func(inner context.Context, tx *oncelog.Txn) error {
+				if runs++; runs > 1 {
+					return nil
+				}
+				must(tx.Get(inner, table, []byte("a")))
+				b.set("a", "2")
+				ctx.looks.Store(looks)
+				return errOutdated
+			})
+			ctx.cancel()
+			if errors.Is(err, errOutdated) {
+				t.Errorf("after %d looks at the context, Transact returns %v", looks, err)
+			}
 		}
 	})
 }
