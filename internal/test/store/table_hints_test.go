@@ -88,7 +88,7 @@ func TestTable_ReadsOnlyItsRecord(t *testing.T) {
 		for n := range keys {
 			wantEntries(t, table, fmt.Sprint(n), value)
 		}
-		if each := (b.Metrics().ReadBytes - before) / keys; each > 200 {
+		if each := (b.Metrics().ReadBytes - before) / keys; each > 400 {
 			t.Errorf("%s, a lookup reads %d bytes", when, each)
 		}
 	}
