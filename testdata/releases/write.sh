@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # write.sh COMMIT VERSION [KIND] builds that commit, has it write stores, and packs them as
-# VERSION-{library,log,prepared,tiered,queue,timers,broker,member,cluster,bulk}-{clean,killed}.tar.gz in the directory of this script.
+# VERSION-{library,log,prepared,tiered,queue,timers,workers,broker,member,cluster,bulk}-{clean,killed}.tar.gz in the directory of this script.
 # With a KIND it writes only that one of them.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -42,7 +42,8 @@ if wanted prepared && [[ -d txn/sqltx ]]; then embed prepared; fi
 if wanted tiered && [[ -f tier.go ]]; then embed tiered; fi
 if wanted queue && [[ -f queue.go ]]; then embed queue; fi
 if wanted timers && [[ -f timers.go ]]; then embed timers; fi
-[[ $kind != library && $kind != log && $kind != prepared && $kind != tiered && $kind != queue && $kind != timers ]] || exit 0
+if wanted workers && [[ -f transaction_tables.go ]]; then embed workers; fi
+[[ ! $kind =~ ^(library|log|prepared|tiered|queue|timers|workers)$ ]] || exit 0
 
 [[ -d broker ]] || exit 0
 build broker

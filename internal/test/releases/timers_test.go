@@ -40,7 +40,7 @@ func TestReleases_Timers(t *testing.T) {
 	})
 }
 
-// TestReleases_PipelineKeepsOffsets uses the timers as a pipeline whose offsets have no mark, and which stays stopped.
+// TestReleases_PipelineKeepsOffsets uses the timers as a pipeline that stays stopped. Up to 0.11.0, its offsets have no mark.
 func TestReleases_PipelineKeepsOffsets(t *testing.T) {
 	eachStore(t, "*-timers-*", func(t *testing.T, dir string, o oncelog.Options) {
 		ctx := t.Context()
