@@ -140,7 +140,11 @@ func (w *world) checkCommit(e *Commit) {
 		w.fail("%s commits and is no member", e.MemberID)
 	case g.consumer != nil:
 		for _, p := range e.Partitions {
-			if owner := g.consumer.owners[p]; owner != e.MemberID {
+			owner := g.consumer.owners[p]
+			// A classic assignment has names, so a downgrade drops the partitions of a deleted topic. The member's epoch
+			// stays valid until it joins again, as in Kafka.
+			isDropped := owner == "" && g.consumer.members[e.MemberID].Classic != nil && w.env.Topics.Identified(p.Topic) == nil
+			if owner != e.MemberID && !isDropped {
 				w.fail("%s commits for %v, which is %s's", e.MemberID, p, owner)
 			}
 		}

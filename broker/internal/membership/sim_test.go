@@ -335,6 +335,13 @@ func TestGroup_StaticMemberWithoutSubscription(t *testing.T) {
 	}
 }
 
+// In this history, a classic member commits for a topic that was deleted before a downgrade and an upgrade of its group.
+func TestGroup_CommitForDeletedTopic(t *testing.T) {
+	if err := run(12846161827215209597, false); err != nil {
+		report(t, err)
+	}
+}
+
 func TestGroup_Histories(t *testing.T) {
 	sample.Slow(t)
 	if *seedFlag != 0 {
