@@ -28,7 +28,7 @@ func (in inside) Recover(ctx context.Context) (loghost.Recovery, error) {
 // recover performs Recover. Load has skipped the pieces and references below the log start or the recovery
 // point, and has rebuilt index entries, leader epochs and producer state in the pass that checked the batches.
 // These steps remain:
-//  1. Write and sync the pieces.
+//  1. Sync the log start of a log that stores its own points. Write and sync the pieces.
 //  2. Finish interrupted deletions and swaps.
 //  3. Cut from the last segment backward. A copy of each cut is saved and synced first.
 //  4. Rewrite and sync everything above the recovery point. If the disk may be full, a log with DurabilityOS
@@ -100,6 +100,7 @@ func (p *loader) recover(ctx context.Context) (loghost.Recovery, error) {
 	l.opening.behind = p.pace == deferData
 	steps := []func() error{
 		p.openSpare,
+		p.syncStart,
 		func() error { return l.withReserve(p.writePieces) },
 		p.cutFiles,
 		p.forgetShed,

@@ -261,6 +261,23 @@ func (p *loader) leavesToCheckpoint(err error) bool {
 	return true
 }
 
+// syncStart makes the stored log start durable, because recovery drops the leader epochs below it. After a kill, that
+// start may be only in the page cache. A store syncs its own files for this.
+func (p *loader) syncStart() error {
+	file := p.pointsFile
+	if file == nil || file.Points.LogStart == 0 || p.isAsClosed() {
+		return nil
+	}
+	err := file.Write(file.Points)
+	if err == nil {
+		err = p.source.FS.SyncDir(p.log.o.Dir) // The killed process may have replaced the file.
+	}
+	if vfs.IsFull(err) { // The log must open on a full disk.
+		return nil
+	}
+	return err
+}
+
 // storePoints is the last step of a recovery. It marks the stored points as those of an open log, or retires them
 // if the caller keeps the points from now on.
 func (p *loader) storePoints(ctx context.Context) error {
