@@ -32,3 +32,10 @@ func TestHistories_LengthNotRestored(t *testing.T) {
 		t.Fatal(v.What)
 	}
 }
+
+// In this history, the only segment of a log is lost, and all its records below the recovery point were deleted.
+func TestHistories_LostSegmentAbovePoint(t *testing.T) {
+	if v := runner.Replay(8318815437503674018); v != nil {
+		t.Fatal(v.What)
+	}
+}

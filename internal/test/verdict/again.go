@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -102,7 +103,9 @@ type run struct {
 	rng   *rand.Rand
 	first map[topic.Partition]outcome // nil before the first startup
 
-	hadOldSlots bool // at the first startup
+	// These are of the time before the first startup.
+	hadOldSlots bool
+	points      *datadir.Checkpoints
 }
 
 // life opens the directory, compares it with the first startup, and lets an event happen.
@@ -110,6 +113,9 @@ func (r *run) life(e Event) (goOn bool, err error) {
 	root, partitions, err := r.list()
 	if err != nil {
 		return false, err
+	}
+	if r.first == nil {
+		r.points = root.Checkpoints
 	}
 	o := Options{FS: r.Mem, Dir: r.Dir}
 	if !root.Manifest.IsMember() {
@@ -155,7 +161,7 @@ func (r *run) compare(s Store, partitions []topic.Partition) error {
 	}
 	for _, tp := range partitions {
 		was, known := r.first[tp]
-		if known && r.mayChangeRefusal(was, now[tp]) {
+		if known && r.mayChangeRefusal(tp, was, now[tp]) {
 			was.refusal = now[tp].refusal
 			r.first[tp] = was
 		}
@@ -167,19 +173,19 @@ func (r *run) compare(s Store, partitions []topic.Partition) error {
 }
 
 // mayChangeRefusal reports whether one startup may refuse a partition that another one accepts.
-func (r *run) mayChangeRefusal(was, now outcome) bool {
+func (r *run) mayChangeRefusal(tp topic.Partition, was, now outcome) bool {
 	readersFail := len(was.errors) > 0
 	if was.refusal == nil {
 		// A startup after a crash reads more of a log, and may refuse it for damage that only readers had met.
 		return readersFail && errors.Is(now.refusal, log.ErrCorrupt)
 	}
 	// Slots from before a reboot are not kept. Damage that only they have shown is then left to the readers, who do
-	// not meet it if it is among deleted records.
+	// not meet it if it is among deleted records. What is missing above the recovery point is no damage.
 	damage, isDamage := errors.AsType[*log.CorruptionError](was.refusal)
 	if !r.hadOldSlots || !isDamage || now.refusal != nil {
 		return false
 	}
-	isDeleted := damage.ReadableFrom >= 0 && damage.ReadableFrom <= was.start
+	isDeleted := damage.ReadableFrom >= 0 && min(damage.ReadableFrom, r.points.Get(tp).RecoveryPoint) <= was.start
 	return readersFail || isDeleted
 }
 
