@@ -27,7 +27,7 @@ var (
 )
 
 // goFlags has the flags of go test that the manual uses. A package must define any other flag.
-var goFlags = []string{"bench", "benchtime", "count", "run", "tags", "v"}
+var goFlags = []string{"C", "bench", "benchtime", "count", "run", "tags", "v"}
 
 // scriptsOf returns the shell code in the blocks of a page, without prompts and output, and its inline code.
 func scriptsOf(page string) (scripts, inline []string) {
