@@ -20,7 +20,11 @@ packages=(./internal/test/store ./log ./txn . ./batch ./index ./internal/store/c
 # These tests cause a fault in a mapped file. The emulator does not report its address reliably, so the code cannot
 # recognize its own mapping.
 faulting=(TemporaryFileFails Slots_{DeviceFull,CutOnFullDevice,TruncatedFile} {Value,Batch,Header}Faults OutlivesAFault
-	FaultOfTheProgram Scan_{FileIsCut,DeviceFails} UsedOutsideOfView AppendReplica_FromView EndsBeforeLostMarker)
+	FaultOfTheProgram Scan_{FileIsCut,DeviceFails} UsedOutsideOfView AppendReplica_FromView EndsBeforeLostMarker
+	Decompress_AfterFault)
+
+# These tests start their own program again, which the kernel of another architecture cannot run.
+starting=(UnderQueueLockEndsTheProcess)
 
 # find_emulator prints the path of the emulator.
 find_emulator() { command -v qemu-aarch64-static || command -v qemu-aarch64; }
@@ -38,7 +42,7 @@ install_emulator() {
 exec_flags=()
 if [[ $("$go" env GOHOSTARCH) != arm64 ]]; then
 	find_emulator >/dev/null || install_emulator
-	exec_flags=(-exec "$(find_emulator)" -skip "$(IFS='|' && echo "${faulting[*]}")")
+	exec_flags=(-exec "$(find_emulator)" -skip "$(IFS='|' && echo "${faulting[*]}|${starting[*]}")")
 fi
 export GOARCH=arm64 CGO_ENABLED=0
 
