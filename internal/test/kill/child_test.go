@@ -104,7 +104,7 @@ const (
 )
 
 // childLimit is the time after which a child exits if it was not killed.
-const childLimit = time.Minute
+const childLimit = sayLimit
 
 // child is the process that is killed.
 type child struct {

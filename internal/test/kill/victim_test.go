@@ -22,8 +22,9 @@ type victim struct {
 	opened time.Duration // time to open the directory; 0: opening did not complete
 }
 
-// sayLimit is the longest time that a child may take for the next step.
-const sayLimit = time.Minute
+// sayLimit is the longest time that a child may take for the next step. On the emulated processors of "make kernels",
+// afterTurns takes half a minute with bulk data, and over a minute if the host is busy.
+const sayLimit = 3 * time.Minute
 
 // start starts a child with a kind of work and its orders.
 func start(ctx context.Context, what string, orders any) (*victim, error) {
