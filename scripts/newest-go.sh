@@ -6,7 +6,7 @@
 #
 #   scripts/newest-go.sh COMMAND...
 #
-# GOTOOLCHAIN=local forbids the search. GOTOOLCHAIN=go1.26.8 selects that release, for example to repeat a build.
+# GOTOOLCHAIN=local forbids the search. GOTOOLCHAIN=go1.27.5 selects that release, for example to repeat a build.
 set -euo pipefail
 
 [[ $# -gt 0 ]] || { echo "newest-go: name a command" >&2; exit 2; }
@@ -18,7 +18,7 @@ series=$(grep -oE '[0-9]+\.[0-9]+' <<<"$version" | head -n 1)
 # release QUERY prints the newest release that matches. A release candidate counts only if no release does.
 release() { "$go" list -m -f 'go{{.Version}}' "go@$1"; }
 
-# minor VERSION prints 26 for go1.26.8.
+# minor VERSION prints 27 for go1.27.5.
 minor() { cut -d . -f 2 <<<"$1"; }
 
 doubt=

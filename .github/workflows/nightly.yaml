@@ -28,13 +28,21 @@ jobs:
           fetch-depth: 0 # cluster-upgrade builds earlier releases.
       - uses: actions/setup-go@v6
         with:
-          go-version: ${{ matrix.target == 'test-latest' && 'stable' || '1.26.x' }}
+          go-version: ${{ matrix.target == 'test-latest' && 'stable' || '1.27.x' }}
           check-latest: true
       - if: contains(fromJSON('["cluster-chaos", "cluster-outages", "differential", "interop-kafka", "clients"]'), matrix.target)
         uses: actions/setup-java@v5
         with:
           distribution: temurin
-          java-version: 17
+          java-version: 25
+      - if: contains(fromJSON('["cluster-chaos", "cluster-outages", "clients"]'), matrix.target)
+        uses: actions/setup-python@v6
+        with:
+          python-version: '3.15'
+      - if: contains(fromJSON('["cluster-chaos", "cluster-outages", "clients"]'), matrix.target)
+        uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - if: matrix.target == 'clients'
         run: sudo apt-get update && sudo apt-get install -y g++ gcc kcat libssl-dev make rapidjson-dev zlib1g-dev
       - if: matrix.target == 'tier'
@@ -67,7 +75,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
         with:
-          go-version: 1.26.x
+          go-version: 1.27.x
           check-latest: true
       # The checker may need a newer Go, whose download setup-go forbids. It runs in a step of its own, because under
       # "go run" it would check the standard library of that newer Go.

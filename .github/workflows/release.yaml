@@ -18,7 +18,7 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           # go.mod names the first release of this series, which lacks the security fixes.
-          go-version: 1.26.x
+          go-version: 1.27.x
           check-latest: true
       - uses: mamba-org/setup-micromamba@v3
       - name: Build the archives, and attach them to a draft of the release

@@ -5,7 +5,7 @@ source "$(dirname "$0")/lib/suite.sh"
 kafka_go_version=0.4.51
 
 install_kafka_go() {
-	printf 'module suite\n\ngo 1.26.0\n' >go.mod
+	printf 'module suite\n\ngo 1.27.0\n' >go.mod
 	printf 'package suite\n\nimport _ "github.com/segmentio/kafka-go"\n' >suite.go
 	go get -t "github.com/segmentio/kafka-go@v$kafka_go_version"
 	go test -c -o kafka-go.test github.com/segmentio/kafka-go

@@ -2,7 +2,7 @@
 # The integration tests of kafka-python.
 source "$(dirname "$0")/lib/suite.sh"
 kafka_python_version=3.0.13
-need python3 "Python 3.8 or newer"
+need python3 "Python 3.15 or newer"
 
 install_kafka_python() {
 	python3 -m venv python

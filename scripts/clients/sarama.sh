@@ -5,7 +5,7 @@ source "$(dirname "$0")/lib/suite.sh"
 sarama_version=1.62.0
 
 install_sarama() {
-	printf 'module suite\n\ngo 1.26.0\n' >go.mod
+	printf 'module suite\n\ngo 1.27.0\n' >go.mod
 	printf 'package suite\n\nimport (\n\t_ "github.com/IBM/sarama"\n\t_ "github.com/Shopify/toxiproxy/v2"\n)\n' >suite.go
 	go get -t "github.com/IBM/sarama@v$sarama_version" github.com/Shopify/toxiproxy/v2@v2.12.0
 	go get github.com/Shopify/toxiproxy/v2/cmd/server

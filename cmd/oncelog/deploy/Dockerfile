@@ -7,7 +7,7 @@
 #
 # A first argument that is no flag names another command: docker run --rm -v oncelog:/data oncelog verify /data
 
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

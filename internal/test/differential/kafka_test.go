@@ -78,7 +78,7 @@ func withKafka(m *testing.M) (code int, err error) {
 	}
 	fmt.Println("starting Apache Kafka")
 	if err := theKafka.start(); err != nil {
-		return 0, fmt.Errorf("%w\nKafka needs Java 17 or newer, and Maven the first time", err)
+		return 0, fmt.Errorf("%w\nThe tests need Java 25 or newer, and Maven the first time", err)
 	}
 	return m.Run(), nil
 }

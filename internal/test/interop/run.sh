@@ -1,7 +1,7 @@
 #!/bin/bash
 # Tests the engine together with a real Apache Kafka: "make interop-kafka". About two minutes, more the first time (Maven fetches 55 MB).
 #
-# Needs a JDK 17 or newer, Maven (the first time, and a way to its repository), bash, flock, setsid.
+# Needs a JDK 25 or newer, Maven (the first time, and a way to its repository), bash, flock, setsid.
 # Environment: KAFKA_VERSION (4.1.2), KAFKA_CACHE and the programs as kafka/kafka.sh says; ONCELOG_INTEROP_KEEP=1 leaves the files
 # of the run and says where they are; INTEROP_TIMEOUT (15m). Arguments go to the test binary, e.g. -test.run.
 set -euo pipefail
@@ -11,12 +11,12 @@ cd "$here"
 fail() { echo "interop: $*" >&2; exit 1; }
 need() { command -v "$1" > /dev/null || fail "$1 is missing: install $2"; }
 java=${JAVA:-java} javac=${JAVAC:-javac} mvn=${MVN:-mvn}
-need "$java" "a JDK, 17 or newer (Debian: default-jdk-headless)"
-need "$javac" "a JDK, 17 or newer (Debian: default-jdk-headless); a JRE is not enough"
+need "$java" "a JDK, 25 or newer"
+need "$javac" "a JDK, 25 or newer; a JRE is not enough"
 need flock "util-linux"
 need setsid "util-linux"
 version=$("$java" -version 2>&1 | sed -n 's/.*version "\([0-9]*\).*/\1/p' | head -1)
-[ "${version:-0}" -ge 17 ] || fail "$java is version ${version:-unknown}: Apache Kafka needs 17 or newer; set JAVA and JAVAC"
+[ "${version:-0}" -ge 25 ] || fail "$java is version ${version:-unknown}: these tests need 25 or newer; set JAVA and JAVAC"
 cache=${KAFKA_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/oncelog-kafka}/${KAFKA_VERSION:-4.1.2}
 [ -e "$cache/complete" ] || need "$mvn" "Maven (Debian: maven), which fetches the jars of Kafka into $cache"
 kafka/kafka.sh --classpath > /dev/null || fail "Maven could not resolve the jars of Kafka ${KAFKA_VERSION:-4.1.2}"

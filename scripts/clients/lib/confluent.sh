@@ -1,6 +1,6 @@
 # Installs confluent-kafka. python runs programs that use it.
 confluent_version=2.16.2
-need python3 "Python 3.8 or newer"
+need python3 "Python 3.15 or newer"
 install_confluent() {
 	python3 -m venv python
 	python/bin/pip install --quiet "confluent-kafka==$confluent_version"

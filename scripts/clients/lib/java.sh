@@ -1,7 +1,7 @@
 # Functions for suites that use the jars of Apache Kafka.
 kafka_run=$(cd "$here/../../internal/test/interop/kafka" && pwd)/kafka.sh
-need java "a JDK, 17 or newer (Debian: default-jdk-headless)"
-need javac "a JDK, 17 or newer (Debian: default-jdk-headless)"
+need java "a JDK, 25 or newer"
+need javac "a JDK, 25 or newer"
 need mvn "Maven (Debian: maven)"
 
 # kafka_home DIR: makes a directory that looks like an installed Kafka to programs that look for

@@ -2,7 +2,7 @@
 kgo_version=1.22.4
 
 install_kgo() {
-	printf 'module suite\n\ngo 1.26.0\n' >go.mod
+	printf 'module suite\n\ngo 1.27.0\n' >go.mod
 	printf 'package suite\n\nimport _ "github.com/twmb/franz-go/pkg/kgo"\n' >suite.go
 	go get -t "github.com/twmb/franz-go/pkg/kgo@v$kgo_version"
 	go mod tidy

@@ -173,7 +173,7 @@ go_program() {
 	echo "$CACHE/$1-$sum/$1"
 }
 install_go_program() {
-	printf 'module %s\n\ngo 1.26.0\n' "$1" >go.mod
+	printf 'module %s\n\ngo 1.27.0\n' "$1" >go.mod
 	cp "$here/$1.go.txt" main.go
 	go get "${@:2}"
 	go mod tidy
