@@ -232,22 +232,22 @@ var noAllocations = bound{limit: 0.05, most: true, text: "0 (≤ 0.05 with backg
 // allocationSides returns the sides and goals for allocations of appends and fetches.
 func allocationSides(c *Config, dir string) ([]namedSide, []goal) {
 	return []namedSide{
-			steadySide("append", unitAllocs, c.Producers, appendAllocations(c, filepath.Join(dir, "append"))),
-			steadySide("fetch", unitAllocs, c.Producers, readAllocations(c, filepath.Join(dir, "read"))),
-		}, []goal{
-			{id: "P12/append", what: "allocations per append", metric: unitAllocs, engine: "append", bound: noAllocations},
-			{id: "P12/read", what: "allocations per fetch", metric: unitAllocs, engine: "fetch", bound: noAllocations},
-		}
+		steadySide("append", unitAllocs, c.Producers, appendAllocations(c, filepath.Join(dir, "append"))),
+		steadySide("fetch", unitAllocs, c.Producers, readAllocations(c, filepath.Join(dir, "read"))),
+	}, []goal{
+		{id: "P12/append", what: "allocations per append", metric: unitAllocs, engine: "append", bound: noAllocations},
+		{id: "P12/read", what: "allocations per fetch", metric: unitAllocs, engine: "fetch", bound: noAllocations},
+	}
 }
 
 // stallSides returns a side that measures stalls, and as its reference the same loop
 // without new producers.
 func stallSides(c *Config, dir string) ([]namedSide, []goal) {
 	return []namedSide{
-			steadySide("one producer", unitMilliseconds, c.Producers, stall(c, filepath.Join(dir, "one"), true)),
-			steadySide("stall", unitMilliseconds, c.Producers, stall(c, filepath.Join(dir, "many"), false)),
-		}, []goal{{id: "P12/stall", what: fmt.Sprintf("longest append while %d producers are added", c.Producers), metric: unitMilliseconds,
-			engine: "stall", reference: "one producer", baseline: "a single producer", bound: bound{limit: 1, most: true, plain: true}, note: "the reference is what the machine does to the same loop with one producer"}}
+		steadySide("one producer", unitMilliseconds, c.Producers, stall(c, filepath.Join(dir, "one"), true)),
+		steadySide("stall", unitMilliseconds, c.Producers, stall(c, filepath.Join(dir, "many"), false)),
+	}, []goal{{id: "P12/stall", what: fmt.Sprintf("longest append while %d producers are added", c.Producers), metric: unitMilliseconds,
+		engine: "stall", reference: "one producer", baseline: "a single producer", bound: bound{limit: 1, most: true, plain: true}, note: "the reference is what the machine does to the same loop with one producer"}}
 }
 
 // collectionSides returns a side that measures garbage collections, with a store or
