@@ -58,3 +58,32 @@ func TestFailedSync_CheckpointTakesErrorOfLargeBatch(t *testing.T) {
 		t.Errorf("the frontiers move from %+v to %+v", before, after)
 	}
 }
+
+// The kernel fails to write the files of a killed process, and no sync takes the errors.
+func TestFailedSync_Unreported(t *testing.T) {
+	mem := vfs.NewMem()
+	appendTwo := func(fsys vfs.FS) *Log {
+		l, err := Open("d", Options{FS: fsys})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for range 2 {
+			if _, err := l.Append(t.Context(), valueOf(100), AppendOptions{}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return l
+	}
+	killed := appendTwo(mem)
+	defer killed.Abandon()
+	mem = mem.KillClone()
+	mem.LoseWriteBack(vfs.CrashOptions{}, syscall.EIO)
+	if _, err := appendTwo(mem).Close(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	l := appendTwo(mem.CrashClone(vfs.CrashOptions{}))
+	defer l.Abandon()
+	if end := l.Frontiers().LogEnd; end != 6 {
+		t.Errorf("the log ends at %d, want 6", end)
+	}
+}

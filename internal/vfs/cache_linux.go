@@ -88,6 +88,13 @@ func hasUnwritten(fd int, from, to uint64, flags uint32) (bool, error) {
 	return false, nil
 }
 
+// takeOldError implements pageCache. A wait for the write-back of any range gets the error of the whole file.
+func (f *machineFile) takeOldError() {
+	_ = f.control(func(fd int) error {
+		return FeatureSyncFileRange.call(unix.ENOSYS, func() error { return unix.SyncFileRange(fd, 0, 1, unix.SYNC_FILE_RANGE_WAIT_BEFORE) })
+	})
+}
+
 // evict implements pageCache. POSIX_FADV_DONTNEED is only advice, so it asks which pages have stayed.
 func (f *machineFile) evict(pos, n int64) error {
 	return f.control(func(fd int) error {

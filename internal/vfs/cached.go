@@ -148,6 +148,8 @@ func (c unknownCache) blockState(_, _ int64) blockState { return blockState(c) }
 
 func (unknownCache) evict(_, _ int64) error { return errNoCache }
 
+func (unknownCache) takeOldError() {}
+
 // warned is set by the first call of warnUnprotected.
 var warned atomic.Bool
 

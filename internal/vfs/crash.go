@@ -104,6 +104,21 @@ func (m *Mem) WriteBack(o CrashOptions) {
 	})
 }
 
+// LoseWriteBack fails a write-back of every file, as Loser.LoseWriteBack does for one.
+func (m *Mem) LoseWriteBack(o CrashOptions, err error) {
+	var files []*content
+	m.mu.Lock()
+	m.root.walk(func(n *node) {
+		if n.file != nil {
+			files = append(files, n.file)
+		}
+	})
+	m.mu.Unlock()
+	for _, c := range files {
+		m.loseWriteBack(c, o, err)
+	}
+}
+
 // LoseSyncDir is a SyncDir that fails like Loser.LoseSync. Such a loss is outside the guarantees of a store.
 func (m *Mem) LoseSyncDir(name string, o CrashOptions) {
 	m.mu.Lock()

@@ -28,6 +28,10 @@ func Guard(fsys FS) FS {
 	return &guard{Retry: Retry{FS: fsys, Relieve: func(error) bool { return false }}}
 }
 
+// BeforeWrites makes a result of Guard call do once, before it first opens a file for writing. do gets the file
+// system below the guard. Call BeforeWrites before the guard is used concurrently.
+func BeforeWrites(guarded FS, do func(FS)) { guarded.(*guard).beforeWrites = do }
+
 // FailedSyncError is the error of a sync of a file of which another sync has failed.
 type FailedSyncError struct{ Cause error }
 
@@ -45,6 +49,9 @@ func (e *FailedSyncError) Unwrap() error {
 
 type guard struct {
 	Retry // never retries, and passes the optional methods on
+
+	beforeWrites func(FS) // see BeforeWrites; guarded by firstWrite
+	firstWrite   sync.Once
 
 	mu     sync.Mutex            // guards states, and their name and users
 	states map[string]*syncState // of the files that are open or have failed, by name
@@ -145,6 +152,9 @@ func (g *guard) Open(name string) (File, error) {
 
 // OpenFile implements FS.
 func (g *guard) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
+	if flag&(os.O_WRONLY|os.O_RDWR) != 0 {
+		g.firstWrite.Do(g.beginWrites)
+	}
 	f, err := g.FS.OpenFile(name, flag, perm)
 	if err != nil {
 		return nil, err
@@ -153,6 +163,13 @@ func (g *guard) OpenFile(name string, flag int, perm fs.FileMode) (File, error) 
 		g.forget(name)
 	}
 	return &guardedFile{FileWrapper: FileWrapper{f}, guard: g, name: name, state: g.acquire(name)}, nil
+}
+
+func (g *guard) beginWrites() {
+	if do := g.beforeWrites; do != nil {
+		g.beforeWrites = nil
+		do(g.FS)
+	}
 }
 
 // SyncDir implements FS.

@@ -151,3 +151,27 @@ func TestGuard_ForgetsClosedFiles(t *testing.T) {
 		t.Errorf("the guard still has %v", states)
 	}
 }
+
+// An error from before the first write is discarded, and no later one is. Reading takes none.
+func TestGuard_TakesOldErrorOnce(t *testing.T) {
+	mem := NewMem()
+	earlier := create(t, mem, "f")
+	failWriteBack(earlier, syscall.EIO)
+	fsys, calls := Guard(mem), 0
+	BeforeWrites(fsys, func(below FS) {
+		calls++
+		TakeOldError(below, "f")
+	})
+	reader, err := fsys.OpenFile("f", os.O_RDONLY, 0)
+	must(t, err)
+	must(t, reader.Close())
+	if calls != 0 {
+		t.Error("a reader has taken the error")
+	}
+	f := reopen(t, fsys, "f")
+	must(t, f.Sync())
+	writeAt(t, f, "lost", 0)
+	failWriteBack(f, syscall.EIO)
+	must(t, f.Close())
+	wantErr(t, reopen(t, fsys, "f").Sync(), syscall.EIO)
+}

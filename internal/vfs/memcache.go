@@ -91,6 +91,13 @@ func (f *memFile) blockState(pos, n int64) blockState {
 	return blocksWritten
 }
 
+// takeOldError implements pageCache.
+func (f *memFile) takeOldError() {
+	f.mem.mu.Lock()
+	defer f.mem.mu.Unlock()
+	_ = f.content.errors.take(&f.seen)
+}
+
 // OnEvict sets a function that gets the name of a file whenever an eviction drops bytes that the disk lacks. It must not
 // use the Mem. Clones do not inherit it.
 func (m *Mem) OnEvict(f func(name string)) {

@@ -51,6 +51,8 @@ type (
 		// evict drops the clean pages of whole sections. It returns errPagesStay if some are dirty or mapped,
 		// and another error if the system cannot drop pages.
 		evict(pos, n int64) error
+		// takeOldError discards the error of a failed write-back that no sync has reported. It writes nothing.
+		takeOldError()
 	}
 
 	// ownWrapper is a wrapper of this module, which is known to keep the bytes at their positions; see

@@ -166,9 +166,10 @@ func (f *portableFile) Sync() error { return posixError(f.file.Sync()) }
 
 func (f *portableFile) Datasync() error { return f.Sync() }
 
-// blockState and evict implement pageCache. Stale pages are known only on Linux.
+// These methods implement pageCache. Stale pages and old errors are known only on Linux.
 func (*portableFile) blockState(_, _ int64) blockState { return blocksWritten }
 func (*portableFile) evict(_, _ int64) error           { return errors.ErrUnsupported }
+func (*portableFile) takeOldError()                    {}
 
 // Map returns a copy, which serves files that no longer change. It refuses a writable mapping.
 func (f *portableFile) Map(size int64, writable bool) (Mapping, error) {

@@ -93,6 +93,26 @@ func RewriteBytes(fsys FS, name string, f File, p []byte, pos int64) error {
 	})
 }
 
+// TakeOldError keeps the next sync of a file from failing because of a write-back that failed under an earlier
+// opening. Linux keeps such an error until a sync has reported it, even after the disk has been repaired.
+//
+// The error adds nothing to what a recovery knows, because it must assume that another program has taken one. But
+// it may be the only sign of a loss to a running writer. So call TakeOldError only with the lock of the directory,
+// and before this opening writes the file or opens a descriptor that it will sync.
+//
+// If the file cannot be reached, the error stays, which is safe.
+func TakeOldError(fsys FS, name string) {
+	f, err := fsys.Open(name)
+	if err != nil {
+		return
+	}
+	defer f.Close()
+	_ = withCache(fsys, name, f, func(c *cachedFile) error {
+		c.cache.takeOldError()
+		return nil
+	})
+}
+
 // DropStale removes the stale pages of a file, so that later writes into its unused space reach the device.
 // Call it before a file of an earlier process is used again, after Rewrite has stored what is still needed:
 // whatever only the cache has may be gone afterwards. The arguments are those of Rewrite.

@@ -198,6 +198,9 @@ func (c *content) killed() *content {
 			d.markDirty(i)
 		}
 	}
+	if c.errors.unseen {
+		d.errors = c.errors
+	}
 	d.recount()
 	return d
 }

@@ -19,7 +19,8 @@
 //   - Without posix_fadvise, recovery replaces pages with direct writes.
 //   - Without all of FIEMAP, posix_fadvise and O_DIRECT, recovery can neither find nor replace stale pages. The
 //     file system must then be mounted again after a failed sync.
-//   - Without sync_file_range, the next sync writes everything at once.
+//   - Without sync_file_range, the next sync writes everything at once. After a failed write-back, a second
+//     restart may be needed.
 //   - Without a syncfs that reports errors, files are synced one by one.
 //   - Without SEEK_HOLE, recovery reads the unused space of segments too.
 //   - Without mmap of segments, or without sendfile, reads copy the records.

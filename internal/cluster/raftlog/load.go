@@ -10,6 +10,7 @@ import (
 	"maps"
 	"math"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/basics/crc32c"
@@ -24,6 +25,7 @@ import (
 // can be found. It can then only be read, closed or begun again. After ErrNoRoom the log is loaded,
 // and Settle must make it durable.
 func (l *Log) Load(o Origin) error {
+	vfs.TakeOldError(l.fsys, filepath.Join(l.dir, endName))
 	newest, tail, err := l.scanFiles(o, os.O_RDWR)
 	if err != nil {
 		return err
@@ -148,6 +150,9 @@ func (l *Log) openFiles(o Origin, flag int) (files []*file, err error) {
 
 // openFile returns nil for a file without a valid header of this log.
 func (l *Log) openFile(name string, o Origin, flag int) (*file, error) {
+	if flag != os.O_RDONLY {
+		vfs.TakeOldError(l.fsys, name)
+	}
 	f, err := l.fsys.OpenFile(name, flag, 0)
 	if err != nil {
 		return nil, err

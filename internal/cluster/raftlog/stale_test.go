@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"syscall"
 	"testing"
 
 	pb "go.etcd.io/raft/v3/raftpb"
@@ -35,5 +36,22 @@ func TestLoad_AfterFailedSync(t *testing.T) {
 		if must(t, l.Load(origin)); !equals(t, l, want, 5000) {
 			t.Errorf("torn %t: the device lacks entries", torn)
 		}
+	}
+}
+
+// The kernel fails to write the files of a killed process, and no sync takes the errors.
+func TestLoad_AfterUnreportedFailure(t *testing.T) {
+	mem := vfs.NewMem()
+	add(t, begin(t, mem), 3, 9000)
+	mem = mem.KillClone()
+	mem.LoseWriteBack(vfs.CrashOptions{}, syscall.EIO)
+	l := newLog(mem, dir, fileBytes)
+	must(t, l.Load(origin))
+	add(t, l, 20, 9000)
+	must(t, l.recordEnd(l.files[len(l.files)-1], true))
+	l = newLog(mem.CrashClone(vfs.CrashOptions{}), dir, fileBytes)
+	must(t, l.Load(origin))
+	if _, last := l.Bounds(); last.Index != origin.Index+23 {
+		t.Errorf("the device has the entries up to %d, want %d", last.Index, origin.Index+23)
 	}
 }

@@ -17,6 +17,15 @@ import (
 // listed separately.
 type Paths [KindSnapshot]string
 
+// TakeOldErrors calls vfs.TakeOldError for each file.
+func (p *Paths) TakeOldErrors(fsys vfs.FS) {
+	for _, path := range p {
+		if path != "" {
+			vfs.TakeOldError(fsys, path)
+		}
+	}
+}
+
 // SegmentFiles has the files of one segment.
 type SegmentFiles struct {
 	Base  int64

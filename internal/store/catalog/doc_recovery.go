@@ -123,7 +123,8 @@ package catalog
 // # I/O errors
 //
 // A failed write or sync is never retried. Logs, the journal, oncelog.tail and the Raft log open their files through
-// vfs.Guard, which fails every later sync of such a file.
+// vfs.Guard, which fails every later sync of such a file. A recovery assumes that any sync before it has failed, so it
+// first discards the errors that the kernel has kept from that time; see vfs.TakeOldError.
 //
 //   - If a write or sync of a segment fails, or a step of sealing, a checkpoint, a truncation or a swap, appends to
 //     that partition stop. Reopen recovers the partition. Lost os records count as a power loss.

@@ -6,6 +6,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/oncelog/oncelog/index"
@@ -63,6 +64,52 @@ func TestFailedSync_Segment(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The kernel fails to write the files of a killed process, and no sync takes the errors. They must fail neither the
+// next start, nor a later sync of the files.
+func TestFailedSync_Unreported(t *testing.T) {
+	wrappers := map[string]func(vfs.FS) vfs.FS{
+		"plain":   func(fsys vfs.FS) vfs.FS { return fsys },
+		"wrapped": func(fsys vfs.FS) vfs.FS { return opaqueFS{fsys} },
+	}
+	for _, level := range []log.Durability{log.DurabilityFsync, log.DurabilityOS} {
+		for name, wrap := range wrappers {
+			for _, written := range []int{0, 10, 2000} { // An idle log, one segment, and several.
+				t.Run(fmt.Sprintf("%v/%s/%d", level, name, written), func(t *testing.T) {
+					mem := newMem(t)
+					s := mustOpen(t, stepwise(mem, level))
+					mustCreate(t, s, "a", TopicConfig{SegmentBytes: 32 << 10})
+					before, all := numbers(10+written), numbers(3000)
+					mustAppend(t, s, at("a", 0), before[:10]...)
+					if err := s.Checkpoint(t.Context()); err != nil {
+						t.Fatal(err)
+					}
+					mustAppend(t, s, at("a", 0), before[10:]...)
+					mem.LoseWriteBack(vfs.CrashOptions{}, syscall.EIO)
+					mem = mem.KillClone()
+
+					s = mustOpen(t, stepwise(wrap(mem), level))
+					mustAppend(t, s, at("a", 0), all[len(before):]...)
+					mustClose(t, s)
+					wantAfterPowerLoss(t, mem, level, len(all))
+				})
+			}
+		}
+	}
+}
+
+// opaqueFS is a program's wrapper, which hides the optional methods of a file system and its files.
+type opaqueFS struct{ vfs.FS }
+
+func (o opaqueFS) Open(name string) (vfs.File, error) { return o.OpenFile(name, os.O_RDONLY, 0) }
+
+func (o opaqueFS) OpenFile(name string, flag int, perm os.FileMode) (vfs.File, error) {
+	f, err := o.FS.OpenFile(name, flag, perm)
+	if err != nil {
+		return nil, err
+	}
+	return struct{ vfs.File }{f}, nil
 }
 
 func mapWhole(t *testing.T, mem *vfs.Mem, name string) {

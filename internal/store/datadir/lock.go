@@ -6,7 +6,9 @@ import (
 	"io"
 	"io/fs"
 	"path/filepath"
+	"slices"
 
+	"github.com/oncelog/oncelog/internal/partition/layout"
 	"github.com/oncelog/oncelog/internal/partition/logdir"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -35,21 +37,34 @@ func LockDir(fsys vfs.FS, dir string) (*Lock, error) {
 	if l.closer, err = fsys.Lock(l.path); err != nil {
 		return nil, err
 	}
-	if err := l.excludeLogs(dir); err != nil {
+	entries, err := fsys.ReadDir(dir)
+	if err == nil {
+		err = l.excludeLogs(dir, entries)
+	}
+	if err != nil {
 		return nil, errors.Join(err, l.Undo())
 	}
+	takeOldErrors(fsys, dir, entries)
 	l.writes = vfs.WatchWrites(l.closer)
 	return l, nil
+}
+
+// takeOldErrors calls vfs.TakeOldError for the store's files at the root, unless it was closed cleanly.
+func takeOldErrors(fsys vfs.FS, dir string, entries []fs.DirEntry) {
+	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == layout.CleanShutdown }) {
+		return
+	}
+	for _, e := range entries {
+		if !e.IsDir() && e.Name() != LockFile && layout.Root.Has(e.Name()) {
+			vfs.TakeOldError(fsys, filepath.Join(dir, e.Name()))
+		}
+	}
 }
 
 // excludeLogs returns an error if a program has opened a partition as a log on its own. Such a log looks for the
 // store's lock in its parent directory, and cannot find it from the target of a symbolic link. excludeLogs
 // therefore locks those partitions themselves.
-func (l *Lock) excludeLogs(dir string) error {
-	entries, err := l.fs.ReadDir(dir)
-	if err != nil {
-		return err
-	}
+func (l *Lock) excludeLogs(dir string, entries []fs.DirEntry) (err error) {
 	for _, e := range entries {
 		if _, err := topic.ParseDir(e.Name()); err != nil {
 			continue

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/oncelog/oncelog/internal/test/loopdisk"
 )
 
@@ -127,24 +129,48 @@ func TestFailedSync_Reopen(t *testing.T) {
 	}
 }
 
+// killWhileStarved starts a child, and kills it while its segments have dirty pages that the disk will refuse.
+func killWhileStarved(t *testing.T, fileSystem string, node bool) (*operator, *loopdisk.Thin) {
+	o, disk := onThinDisk(t, fileSystem, setup{Node: node, Checkpoint: time.Hour})
+	check(t, o.write(30, nil)) // The segments now have allocated blocks.
+	check(t, disk.Starve(o.files(segments)))
+	// A node also flushes before its interval has passed, so on a slow machine it can meet the error itself.
+	err := o.write(80, nil)
+	if o.kill(); !node || !o.noticed() {
+		check(t, err)
+	}
+	return o, disk
+}
+
 // TestFailedSync_Unnoticed lets the kernel fail to write the pages of a killed process. Another program
 // takes the error, so the next start finds clean pages that the disk does not have.
 func TestFailedSync_Unnoticed(t *testing.T) {
 	eachSubject(t, func(t *testing.T, fileSystem string, node bool) {
-		o, disk := onThinDisk(t, fileSystem, setup{Node: node, Checkpoint: time.Hour})
-		check(t, o.write(30, nil)) // The segments now have allocated blocks.
-		check(t, disk.Starve(o.files(segments)))
-		// A node also flushes before its interval has passed, so on a slow machine it can meet the error itself.
-		err := o.write(80, nil)
-		if o.kill(); !node || !o.noticed() {
-			check(t, err)
-		}
+		o, disk := killWhileStarved(t, fileSystem, node)
 		var failures error
 		for _, path := range o.files(segments) {
 			failures = errors.Join(failures, loopdisk.SyncPath(path))
 		}
 		if failures == nil && !o.noticed() {
 			t.Fatal("no sync has failed")
+		}
+		check(t, disk.Feed())
+		o.checkStart("after the restart")
+		o.checkDevice(disk.Remount)
+	})
+}
+
+// TestFailedSync_Unreported is the same, but no program takes the errors of the files, as syncfs does not. The
+// kernel keeps them for the next start.
+func TestFailedSync_Unreported(t *testing.T) {
+	eachSubject(t, func(t *testing.T, fileSystem string, node bool) {
+		o, disk := killWhileStarved(t, fileSystem, node)
+		dir, err := os.Open(o.Dir)
+		check(t, err)
+		failure := unix.Syncfs(int(dir.Fd()))
+		check(t, dir.Close())
+		if failure == nil && !o.noticed() {
+			t.Fatal("no write-back has failed")
 		}
 		check(t, disk.Feed())
 		o.checkStart("after the restart")

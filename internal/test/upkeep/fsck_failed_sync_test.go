@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/oncelog/oncelog"
@@ -46,6 +47,7 @@ func TestRepair_StoresWhatASyncHasLost(t *testing.T) {
 	d.ok(err)
 	_, err = f.WriteAt([]byte("damage"), 3000)
 	d.ok(errors.Join(err, f.Sync(), f.Close()))
+	d.mem.LoseWriteBack(vfs.CrashOptions{}, syscall.EIO) // Errors that no sync has taken must not stop the repair.
 
 	_, err = oncelog.Repair(t.Context(), dir, oncelog.RepairOptions{FS: d.mem, Apply: true})
 	d.ok(err)

@@ -385,6 +385,7 @@ func (a *prepared) remove(paths []string) error {
 // Settle writes the parts of a log that are in the journal and the write buffer to its segments
 // and syncs them. It can be repeated.
 func (o Partition) Settle() error {
+	o.takeOldErrors()
 	over, err := o.Overlay()
 	if err == nil && !o.Clean && len(o.Pieces) > 0 {
 		_, err = o.WritePieces(over.Pieces, logscan.WriteOptions{})

@@ -37,6 +37,20 @@ func (o Partition) Harden() error {
 	return nil
 }
 
+// takeOldErrors calls vfs.TakeOldError for the segments and their indexes.
+func (o Partition) takeOldErrors() {
+	if o.Clean {
+		return
+	}
+	listing, err := segment.List(o.FS, o.Dir)
+	if err != nil { // The next step of the repair reports it.
+		return
+	}
+	for i := range listing.Segments {
+		listing.Segments[i].Paths.TakeOldErrors(o.FS)
+	}
+}
+
 func rewriteSegment(fsys vfs.FS, path string) error {
 	if _, err := vfs.Renew(fsys, path); err != nil {
 		return err
