@@ -2,6 +2,7 @@ package keystore
 
 import (
 	"bytes"
+	"crypto/sha1"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -25,6 +26,9 @@ func latin1(password string) (b []byte, err error) {
 	return b, nil
 }
 
+// digestSalt lies between the password and the entries in the input of the digest of a JKS file.
+const digestSalt = "Mighty Aphrodite"
+
 // loadJKS checks the digest of the file only if there is a password, as Java does.
 func loadJKS(content []byte, password string) (jks.KeyStore, error) {
 	store := jks.New(jks.WithOrderedAliases(), jks.WithCaseExactAliases())
@@ -32,14 +36,19 @@ func loadJKS(content []byte, password string) (jks.KeyStore, error) {
 	if err != nil {
 		return store, err
 	}
-	switch err := store.Load(bytes.NewReader(content), secret); {
+	unread := bytes.NewReader(content)
+	switch err := store.Load(unread, secret); {
 	case err == nil:
+		return store, nil
 	case !strings.Contains(err.Error(), "invalid digest"):
 		return store, fmt.Errorf("as JKS: %w", err)
 	case password != "":
 		return store, errStorePassword
 	}
-	return store, nil
+	// The library keeps no entry of a file with a wrong digest, so it gets the digest for the empty password.
+	entries := content[:len(content)-unread.Len()-sha1.Size]
+	digest := sha1.Sum(slices.Concat([]byte(digestSalt), entries))
+	return store, store.Load(bytes.NewReader(slices.Concat(entries, digest[:])), nil)
 }
 
 func pairOfJKS(content []byte, passwords Passwords) (none tls.Certificate, _ error) {
