@@ -15,6 +15,7 @@ func afterFailedSync(t *testing.T, size int) (mem *Mem, content string) {
 	must(t, mem.SyncDir("."))
 	writeAt(t, f, content[pageSize:], pageSize)
 	failWriteBack(f, syscall.EIO)
+	wantErr(t, f.Sync(), syscall.EIO)
 	mem = mem.KillClone()
 	f = reopen(t, mem, "f")
 	must(t, f.Truncate(int64(size)+1)) // the length was lost too
