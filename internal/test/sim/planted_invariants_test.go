@@ -62,7 +62,7 @@ func firstViolation(t *testing.T, bug plant.Bug) *rig.Violation {
 
 // replayExactly runs a history with the same topic ids each time, because the effect of a bug can depend on their order.
 func replayExactly(t *testing.T, seed uint64) *rig.Violation {
-	const idSeed = 3 // With these ids, an early history shows each bug.
+	const idSeed = 2 // With these ids, an early history shows each bug.
 	cryptotest.SetGlobalRandom(t, idSeed)
 	return runner.Replay(seed)
 }
