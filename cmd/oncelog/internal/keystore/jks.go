@@ -41,7 +41,7 @@ func loadJKS(content []byte, password string) (jks.KeyStore, error) {
 	case err == nil:
 		return store, nil
 	case !strings.Contains(err.Error(), "invalid digest"):
-		return store, fmt.Errorf("as JKS: %w", err)
+		return store, fmt.Errorf("it is damaged, and cannot be read as JKS: %w", err)
 	case password != "":
 		return store, errStorePassword
 	}

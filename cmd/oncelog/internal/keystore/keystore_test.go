@@ -83,6 +83,9 @@ func TestPair_Damaged(t *testing.T) {
 				t.Fatalf("%d bytes of %s are taken", n, name)
 			}
 		}
+		if _, err := Trusted(content[:len(content)/2], passwords.Store); !strings.Contains(fmt.Sprint(err), "damaged") {
+			t.Errorf("half of %s: %v", name, err)
+		}
 	}
 	// The encrypted bytes are no whole blocks.
 	block, chain := pem.Decode(file(t, "pkcs8.pem"))
