@@ -376,6 +376,8 @@ func TestOpen_UnusableFiles(t *testing.T) {
 					s = mustOpen(t, on(fsys))
 					if _, err := s.Partition(at("a", 1)); !errors.Is(err, c.err) || !strings.Contains(err.Error(), "reopen") {
 						t.Fatalf("got %v, want %v", err, c.err)
+					} else if strings.Contains(err.Error(), "unmount") != (c.err == syscall.EIO) {
+						t.Errorf("got %v, want the advice to mount again only for an I/O error", err)
 					}
 					for _, i := range []int32{0, 2} { // enough to use journal and mapped file again
 						mustAppend(t, s, at("a", i), numbers(50)...)

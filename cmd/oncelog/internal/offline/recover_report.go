@@ -4,6 +4,7 @@ import (
 	"errors"
 	"path/filepath"
 	"slices"
+	"syscall"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
@@ -157,7 +158,7 @@ func (r *recovery) reason(e *oncelog.Event) string {
 	}
 	dir := filepath.Join(r.dir, e.Partition.String())
 	switch {
-	case errors.Is(e.Err, oncelog.ErrPartitionMissing): // the text has advice already
+	case errors.Is(e.Err, oncelog.ErrPartitionMissing), errors.Is(e.Err, syscall.EIO): // the text has advice already
 	case errors.Is(e.Err, batch.ErrLegacyMagic):
 		text += "; let a Kafka of version 3 rewrite the topic, or move " + dir + " away to continue without it"
 	default:
