@@ -32,6 +32,7 @@ type model struct {
 	}
 	consumers, classics bool // the group has had members of KIP-848, of the classic protocol
 	deleted             bool // records were deleted
+	ancient             bool // a batch had a time in 1970, after which a recent batch begins a new segment
 	spaced              bool // a list in a configuration had spaces
 	restarted           bool
 	shares              shareModel

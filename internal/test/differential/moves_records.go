@@ -23,6 +23,9 @@ func (g *gen) batch() object {
 	if g.flag() {
 		b["time"], b["timeStep"] = g.odd(g.time(), "$now+7200000", "$now-7200000", 2000), g.one(0, 1000, -1000)
 	}
+	if _, ancient := b["time"].(int); ancient {
+		g.ancient = true
+	}
 	if g.percent(2) {
 		b["time"], b["timeStep"] = -1, 0
 	}
@@ -185,6 +188,9 @@ func listOffsets(g *gen) {
 		const latest, earliest, newest = -1, -2, -3
 		time := g.odd(g.one(latest, latest, earliest, newest, 0, g.time(), g.time()), -4, -5, -6, -7, "$now+7200000")
 		if time == newest && g.deleted { // see max-timestamp-below-log-start
+			time = earliest
+		}
+		if time == 0 && g.deleted && g.ancient { // see offset-by-time-in-first-segment
 			time = earliest
 		}
 		return object{"Partition": i, "Timestamp": time, "CurrentLeaderEpoch": g.leaderEpoch()}
