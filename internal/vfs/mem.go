@@ -223,6 +223,7 @@ func (m *Mem) openLocked(name string, flag int, perm fs.FileMode) (*memFile, err
 	case flag&os.O_TRUNC != 0 && writable:
 		n.file.truncate(&m.space, 0)
 		n.file.modified = m.clock()
+		n.file.errors.unseen = false // The machine's OpenFile takes that error.
 	}
 	n.file.handles++
 	return &memFile{

@@ -35,7 +35,11 @@ func (machine) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	return &machineFile{file: f, raw: raw, direct: IsDirect(flag)}, nil
+	file := &machineFile{file: f, raw: raw, direct: IsDirect(flag)}
+	if flag&os.O_TRUNC != 0 { // Linux keeps the error of a failed write-back even if the content is gone.
+		file.takeOldError()
+	}
+	return file, nil
 }
 
 func (machine) Remove(name string) error { return os.Remove(name) }

@@ -100,7 +100,7 @@ func RewriteBytes(fsys FS, name string, f File, p []byte, pos int64) error {
 // it may be the only sign of a loss to a running writer. So call TakeOldError only with the lock of the directory,
 // and before this opening writes the file or opens a descriptor that it will sync.
 //
-// If the file cannot be reached, the error stays, which is safe.
+// If the file cannot be reached, the error stays, which is safe. A file that is opened with O_TRUNC needs no call.
 func TakeOldError(fsys FS, name string) {
 	f, err := fsys.Open(name)
 	if err != nil {

@@ -39,3 +39,10 @@ func TestHistories_LostSegmentAbovePoint(t *testing.T) {
 		t.Fatal(v.What)
 	}
 }
+
+// In this history, a killed process leaves the temporary file of the manifest with an error that no sync has reported.
+func TestHistories_TemporaryFileWithOldError(t *testing.T) {
+	if v := runner.Replay(710672504464998420); v != nil {
+		t.Fatal(v.What)
+	}
+}
