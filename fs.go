@@ -40,7 +40,8 @@ import (
 // store and mount the file system again first. Crashes and power losses without a failed sync are safe.
 //
 // A wrapper that hides its files also hides the free space, so a store or a node notices a full disk only when
-// a write fails.
+// a write fails. And after a disk has failed, a sync may still report the old error once, which needs another
+// restart or Reopen.
 type FS = storage.FS
 
 // File is an open file of an FS: an io.ReaderAt, io.WriterAt and io.Closer with WriteVAt,

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/test/wrapfs"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
@@ -71,7 +72,7 @@ func TestFailedSync_Segment(t *testing.T) {
 func TestFailedSync_Unreported(t *testing.T) {
 	wrappers := map[string]func(vfs.FS) vfs.FS{
 		"plain":   func(fsys vfs.FS) vfs.FS { return fsys },
-		"wrapped": func(fsys vfs.FS) vfs.FS { return opaqueFS{fsys} },
+		"wrapped": wrapfs.Embedding,
 	}
 	for _, level := range []log.Durability{log.DurabilityFsync, log.DurabilityOS} {
 		for name, wrap := range wrappers {
@@ -97,19 +98,6 @@ func TestFailedSync_Unreported(t *testing.T) {
 			}
 		}
 	}
-}
-
-// opaqueFS is a program's wrapper, which hides the optional methods of a file system and its files.
-type opaqueFS struct{ vfs.FS }
-
-func (o opaqueFS) Open(name string) (vfs.File, error) { return o.OpenFile(name, os.O_RDONLY, 0) }
-
-func (o opaqueFS) OpenFile(name string, flag int, perm os.FileMode) (vfs.File, error) {
-	f, err := o.FS.OpenFile(name, flag, perm)
-	if err != nil {
-		return nil, err
-	}
-	return struct{ vfs.File }{f}, nil
 }
 
 func mapWhole(t *testing.T, mem *vfs.Mem, name string) {

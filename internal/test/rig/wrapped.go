@@ -1,8 +1,11 @@
 package rig
 
 import (
+	"path"
+
 	"github.com/oncelog/oncelog/internal/test/wrapfs"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
 // Wrapping is the way in which a program wraps the file system of its store.
@@ -27,13 +30,34 @@ func WrappingOf(seed uint64) Wrapping {
 	return Unwrapped
 }
 
-// Wrap returns a file system with the wrapper.
+// Wrap returns a file system with the wrapper, for a store that is about to open.
+//
+// Recovery cannot discard old write-back errors through an opaque wrapper, as the comment of oncelog.FS says. So
+// on a simulated disk, another program takes them first.
 func (w Wrapping) Wrap(fsys vfs.FS) vfs.FS {
 	switch w {
 	case Embedded:
 		return wrapfs.Embedding(fsys)
 	case Opaque:
+		if simulated, ok := fsys.(*faultfs.FS); ok {
+			takeOldErrors(simulated.Inner(), ".")
+		}
 		return wrapfs.Opaque(fsys)
 	}
 	return fsys
+}
+
+// takeOldErrors calls vfs.TakeOldError for all files below a directory.
+func takeOldErrors(fsys vfs.FS, dir string) {
+	entries, err := fsys.ReadDir(dir)
+	if err != nil {
+		panic(err)
+	}
+	for _, e := range entries {
+		if name := path.Join(dir, e.Name()); e.IsDir() {
+			takeOldErrors(fsys, name)
+		} else {
+			vfs.TakeOldError(fsys, name)
+		}
+	}
 }

@@ -46,3 +46,10 @@ func TestHistories_TemporaryFileWithOldError(t *testing.T) {
 		t.Fatal(v.What)
 	}
 }
+
+// In this history, a segment has such an error, and a wrapper hides the identity of the files.
+func TestHistories_OpaqueFileWithOldError(t *testing.T) {
+	if v := runner.Replay(6472121009635610133); v != nil {
+		t.Fatal(v.What)
+	}
+}

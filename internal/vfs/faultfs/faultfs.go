@@ -48,6 +48,9 @@ func New(inner vfs.FS, plan Plan) *FS {
 	return f
 }
 
+// Inner returns the file system without the faults.
+func (f *FS) Inner() vfs.FS { return f.inner }
+
 // SetPlan replaces the plan and resets all counts. Tests use it to inject faults only
 // after their setup.
 func (f *FS) SetPlan(plan Plan) {
