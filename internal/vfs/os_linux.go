@@ -16,9 +16,13 @@ func (m machine) Open(name string) (File, error) {
 	return m.OpenFile(name, os.O_RDONLY, 0)
 }
 
-func (machine) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
+func (m machine) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
 	if IsDirect(flag) && FeatureDirect.missing() {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: unix.EINVAL}
+	}
+	// The error of a failed write-back outlasts the content. It would fail the next sync, or on XFS the truncation.
+	if flag&os.O_TRUNC != 0 {
+		TakeOldError(m, name)
 	}
 	// O_NONBLOCK prevents waiting for the other end of a pipe. It has no effect on files.
 	f, err := openOrCreate(name, flag|unix.O_NONBLOCK, perm)
@@ -35,11 +39,7 @@ func (machine) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	file := &machineFile{file: f, raw: raw, direct: IsDirect(flag)}
-	if flag&os.O_TRUNC != 0 { // Linux keeps the error of a failed write-back even if the content is gone.
-		file.takeOldError()
-	}
-	return file, nil
+	return &machineFile{file: f, raw: raw, direct: IsDirect(flag)}, nil
 }
 
 func (machine) Remove(name string) error { return os.Remove(name) }
