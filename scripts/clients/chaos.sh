@@ -5,7 +5,7 @@
 source "$(dirname "$0")/lib/suite.sh"
 source "$here/lib/java.sh"
 source "$here/lib/confluent.sh"
-program=$(go_program chaos github.com/twmb/franz-go@v1.22.4)
+program=$(go_program chaos github.com/twmb/franz-go@v1.22.6)
 use_java
 version "franz-go, confluent-kafka (Python) $confluent_version, Java $java_version"
 restarts=${RESTARTS:-40}

@@ -6,7 +6,7 @@ source "$(dirname "$0")/lib/suite.sh"
 source "$here/lib/confluent.sh"
 source "$here/lib/java.sh"
 [[ -z ${KAFKA:-} ]] || fail "Kafka sends damaged batches"
-program=$(go_program damaged github.com/twmb/franz-go@v1.22.4 github.com/segmentio/kafka-go@v0.4.51)
+program=$(go_program damaged github.com/twmb/franz-go@v1.22.6 github.com/segmentio/kafka-go@v0.4.51)
 use_java
 version "4 libraries"
 

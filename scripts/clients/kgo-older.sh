@@ -3,7 +3,7 @@
 # v2 and KIP-848, and with the older versions of all requests.
 source "$(dirname "$0")/lib/suite.sh"
 source "$here/lib/kgo.sh"
-older=$(go_program older github.com/twmb/franz-go@v1.22.4 github.com/twmb/franz-go/pkg/kmsg@v1.15.2)
+older=$(go_program older github.com/twmb/franz-go@v1.22.6 github.com/twmb/franz-go/pkg/kmsg@v1.15.3)
 
 start_broker # it takes its ports first
 port=$(free_port "$NODES")

@@ -7,7 +7,7 @@ source "$here/lib/confluent.sh"
 source "$here/lib/java.sh"
 [[ -z ${KAFKA:-} ]] || fail "Kafka has no timers"
 need jq "jq (Debian: jq)"
-program=$(go_program timers github.com/twmb/franz-go@v1.22.4)
+program=$(go_program timers github.com/twmb/franz-go@v1.22.6)
 use_java
 version "3 libraries"
 

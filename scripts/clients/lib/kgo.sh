@@ -1,5 +1,5 @@
 # Installs franz-go's tests. kgo FLAG… runs them against $BROKER.
-kgo_version=1.22.4
+kgo_version=1.22.6
 
 install_kgo() {
 	printf 'module suite\n\ngo 1.27.0\n' >go.mod
