@@ -108,6 +108,8 @@ func (g *Group) checkJoinConsumer(e *Join, owned Partitions) Code {
 		return UnknownMemberID
 	case known == nil && owner == "" && g.env.Config.full(len(c.members)):
 		return GroupMaxSizeReached
+	case e.MemberID != "" && e.InstanceID != "" && owner == "": // A static member that was removed needs a new id.
+		return UnknownMemberID
 	}
 	return OK
 }
