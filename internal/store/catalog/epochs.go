@@ -24,6 +24,7 @@ type leaderEpochs struct {
 	report func(Event)
 
 	durable   leaderepoch.Table // guarded by Catalog.changeMu
+	isOfCopy  bool              // the file was that of a copy which has never been opened
 	shortened sync.Map          // log ends by topic.Partition; see Catalog.TakeShortened
 }
 
@@ -40,7 +41,9 @@ func (t *leaderEpochs) read(members []datadir.StoredPartition) error {
 		return err
 	}
 	t.durable = leaderepoch.Table{}
+	t.isOfCopy = len(members) > 0
 	for _, m := range members {
+		t.isOfCopy = t.isOfCopy && filed[m.EpochKey()].Need == leaderepoch.NeedRestored
 		if e, found := filed[m.EpochKey()]; found {
 			t.durable[m.EpochKey()] = e
 		} else if damaged {

@@ -46,11 +46,17 @@ func (c *Catalog) reserveIDsLocked(ctx context.Context, n int) (first int64, err
 		}
 		ids.First = first
 	}
+	change := &datadir.Change{}
+	if c.manifest.MustSkipIDs() {
+		first = datadir.SkipIDs(first)
+		change.Properties = map[string]string{datadir.SuccessorProperty: ""}
+	}
 	if first > math.MaxInt64-int64(n) {
 		return 0, fmt.Errorf("producer ids end at %d, there are not %d above %d", int64(math.MaxInt64), n, first)
 	}
 	ids.End = first + int64(n)
-	if err := c.enact(ctx, &datadir.Change{IDs: ids}); err != nil {
+	change.IDs = ids
+	if err := c.enact(ctx, change); err != nil {
 		return 0, err
 	}
 	c.usedIDs.BeginBlock(ids.End)

@@ -48,6 +48,9 @@ func (s *startup) recover() error {
 	if err := s.touchLoaded(); err != nil { // on a full disk, this needs the space of the reserve
 		return err
 	}
+	if err := s.markSuccessor(); err != nil {
+		return err
+	}
 	if err := s.beginEpochs(); err != nil {
 		return err
 	}
@@ -144,6 +147,18 @@ func (s *startup) markArrival() error {
 	}
 	s.manifest = s.manifest.WithProperties(mark)
 	return c.commit(c.manifest.WithProperties(mark))
+}
+
+// markSuccessor makes a successor of a backup or a detached node that a release up to 0.12.0 has written. Only the table
+// of leader epochs shows such a copy, so markSuccessor runs before beginEpochs replaces that table.
+func (s *startup) markSuccessor() error {
+	c := s.c
+	if !c.epochs.isOfCopy || c.manifest.MustSkipIDs() || c.manifest.IsMember() {
+		return nil
+	}
+	s.manifest = s.manifest.Succeeding()
+	s.changed = true
+	return c.commit(c.manifest.Succeeding())
 }
 
 // beginEpochs gives the loaded logs their leader epochs, and new ones where offsets may be given

@@ -75,4 +75,5 @@ package datadir
 //	group.configs               The broker's configurations of groups.
 //	log.levels                  The log levels that clients have set.
 //	manifest.revision           The number of changes to cleanup policies; see revision.go.
+//	producer_ids.skip           Set in a copy or a rebuilt manifest, until it has reserved ids; see successor.go.
 //	access.lost                 Set by a repair that rebuilt the manifest, until a broker has reported it.

@@ -40,7 +40,7 @@
 // # Not in this package
 //
 // A group coordinator decides which members may commit; that of the broker is broker/internal/membership.
-// This package keeps its records, and decodes what deletion and expiry need; see groupRecords. Package
-// grouprecord defines the formats. The transaction coordinator knows which partitions are part of a
+// This package keeps its records, and decodes what deletion, expiry and RemoveMembers need; see groupRecords.
+// Package grouprecord defines the formats. The transaction coordinator knows which partitions are part of a
 // transaction; the guard of the log enforces it. The package starts no goroutines.
 package offsets

@@ -121,10 +121,16 @@ func (x *expiry) reads(g *groupState, topic string) bool {
 // for an offset that has its own time to expire, or never expires.
 func (x *expiry) ages(e *entry) bool {
 	v := &e.committed
-	if !e.isCommitted() || e.pending != nil || v.expireMs >= 0 || x.isExempt(e) {
+	if !e.isRenewable() || x.isExempt(e) {
 		return false
 	}
 	return x.renews(x.old, v.commitMs) || (x.half.IsOld(v.commitMs) && x.reads(e.topic.group, e.topic.name))
+}
+
+// isRenewable reports whether committing an offset again changes only its age. The new record would override an offset
+// that is pending in a transaction.
+func (e *entry) isRenewable() bool {
+	return e.isCommitted() && e.pending == nil && e.committed.expireMs < 0
 }
 
 // renews reports whether a time is to be replaced with the present one.

@@ -77,6 +77,11 @@ func (s *Store) rewind(ctx context.Context, p *partition, end func(topic.Partiti
 	if err != nil {
 		return err
 	}
+	return s.sync(ctx, p)
+}
+
+// sync waits until the records of a partition are on the disk.
+func (s *Store) sync(ctx context.Context, p *partition) error {
 	l, err := s.follow(ctx, p)
 	if err != nil {
 		return err

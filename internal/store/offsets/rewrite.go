@@ -113,8 +113,13 @@ func (r *rewrite) deleteEntry(e *entry) {
 
 // deleteGroup deletes the records of a group itself, in the same order as Kafka.
 func (r *rewrite) deleteGroup(g *groupState) {
-	for _, id := range slices.SortedFunc(maps.Keys(g.records.current), compareDeleted) {
-		if r.full() {
+	r.deleteRecords(g, slices.SortedFunc(maps.Keys(g.records.current), compareDeleted))
+}
+
+// deleteRecords deletes some records of a group itself, until the batch is full.
+func (r *rewrite) deleteRecords(g *groupState, ids []recordID) {
+	for _, id := range ids {
+		if r.more || r.full() {
 			r.more = true
 			return
 		}

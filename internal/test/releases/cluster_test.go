@@ -44,7 +44,7 @@ func TestReleases_Cluster(t *testing.T) {
 				checkRecords(t, store, 30)
 				checkClusterTopics(t, store)
 			})
-			checkServed(t, b)
+			checkServed(t, b, 1)
 		}
 		asLeader(ctx, brokers[3].Node(), 3, func(store *oncelog.Store) {
 			commitNext(ctx, store)

@@ -25,7 +25,7 @@ func TestReleases_Member(t *testing.T) {
 		}))
 		check(n.Close(ctx))
 		detach(t, dir, o)
-		checkBroker(t, dir, o)
+		checkBroker(t, dir, o, 0) // A detached node removes the members of its groups.
 	})
 }
 

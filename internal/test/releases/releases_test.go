@@ -126,13 +126,13 @@ func TestReleases_TopicConfig(t *testing.T) {
 // TestReleases_Broker: configurations, the user, her rule and the member of the group are there. The
 // retention of clicks was the default of the broker that made it. Release 0.2.0 stored that, so it stays.
 func TestReleases_Broker(t *testing.T) {
-	eachStore(t, "*-broker-*", checkBroker)
+	eachStore(t, "*-broker-*", func(t *testing.T, dir string, o oncelog.Options) { checkBroker(t, dir, o, 1) })
 }
 
-func checkBroker(t *testing.T, dir string, o oncelog.Options) {
+func checkBroker(t *testing.T, dir string, o oncelog.Options, members int) {
 	b := must(broker.Start(dir, brokerOptions(o)))
 	defer b.Close(t.Context())
-	checkServed(t, b)
+	checkServed(t, b, members)
 }
 
 func brokerOptions(o oncelog.Options) broker.Options {
@@ -146,7 +146,7 @@ func brokerOptions(o oncelog.Options) broker.Options {
 }
 
 // checkServed checks the user, the ACL, the group and the configurations through Kafka's protocol.
-func checkServed(t *testing.T, b *broker.Broker) {
+func checkServed(t *testing.T, b *broker.Broker, members int) {
 	ctx := t.Context()
 	login := func(user, password string) *kadm.Client {
 		client := must(kgo.NewClient(kgo.SeedBrokers(b.Addr()), kgo.SASL(scram.Auth{User: user, Pass: password}.AsSha512Mechanism())))
@@ -161,8 +161,8 @@ func checkServed(t *testing.T, b *broker.Broker) {
 		}
 	}
 	admin := login("admin", "secret")
-	if group := must(admin.DescribeGroups(ctx, "billing"))["billing"]; len(group.Members) != 1 {
-		t.Errorf("the group is %+v, want one member", group)
+	if group := must(admin.DescribeGroups(ctx, "billing"))["billing"]; group.ProtocolType != "consumer" || len(group.Members) != members {
+		t.Errorf("the group is %+v, want %d members", group, members)
 	}
 	configs := map[string]map[string]string{
 		"orders":   {"retention.ms": "-1", "retention.bytes": "1073741824"},
