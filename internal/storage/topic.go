@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Names of the topics in which Kafka keeps the state of transactions and groups.
@@ -104,3 +105,12 @@ func (e *StateError) Error() string {
 
 // Unwrap returns ErrStateUnavailable and the cause.
 func (e *StateError) Unwrap() []error { return []error{ErrStateUnavailable, e.Err} }
+
+// PeriodsPerRetention is the number of periods into which a compacted topic divides the age limit of its retention.
+const PeriodsPerRetention = 8
+
+// ExpiringSegmentAge returns the default age of the segments of a compacted topic that has an age limit. A small table
+// never fills a segment, so with the usual default its rows would outlive their retention by a week.
+func ExpiringSegmentAge(retention time.Duration) time.Duration {
+	return max(retention/PeriodsPerRetention, time.Minute)
+}

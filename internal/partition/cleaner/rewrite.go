@@ -9,6 +9,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/storage"
 )
 
 // SegmentBytesMax is the size of the largest segment: positions in it have 32 bits. Only tests change it.
@@ -30,9 +31,6 @@ func (s *State) groupEnd(i, n int, limit int64) int {
 	return i
 }
 
-// PeriodsPerRetention is the number of periods into which the age limit of retention is divided.
-const PeriodsPerRetention = 8
-
 // periodEnd returns the first of the segments [i, j) whose newest record lies in a later period than that of the
 // segments before it, or j.
 //
@@ -40,7 +38,7 @@ const PeriodsPerRetention = 8
 // The periods are fixed, because a limit on the distance between two segments would move on with each merge. A
 // segment from an earlier period may join, because retention cannot remove it before the others anyway.
 func (r *run) periodEnd(s *State, i, j int) (int, error) {
-	length := max(s.RetentionAge.Milliseconds()/PeriodsPerRetention, 1)
+	length := max(s.RetentionAge.Milliseconds()/storage.PeriodsPerRetention, 1)
 	first := int64(math.MaxInt64) // the period of the first segment that has a batch
 	for ; i < j && s.RetentionAge > 0; i++ {
 		times, err := s.Segments[i].Times()

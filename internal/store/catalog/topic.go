@@ -2,10 +2,8 @@ package catalog
 
 import (
 	"cmp"
-	"time"
 
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
-	"github.com/oncelog/oncelog/internal/partition/cleaner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/datadir"
@@ -66,10 +64,9 @@ func (o *Options) logConfig(name string, t *TopicConfig) log.Config {
 		c.SegmentAge, c.BatchBytesMax = cmp.Or(c.SegmentAge, d.SegmentAge), cmp.Or(c.BatchBytesMax, d.BatchBytesMax)
 		c.IndexIntervalBytes = cmp.Or(c.IndexIntervalBytes, d.IndexIntervalBytes)
 	}
-	// A small table never fills a segment, so by default its rows would outlive their retention by a week.
 	hasDefaultAge := c.SegmentAge == 0 || c.SegmentAge == log.DefaultSegmentAge
 	if c.Compact && c.Delete && c.RetentionAge > 0 && hasDefaultAge {
-		c.SegmentAge = min(max(c.RetentionAge/cleaner.PeriodsPerRetention, time.Minute), log.DefaultSegmentAge)
+		c.SegmentAge = min(storage.ExpiringSegmentAge(c.RetentionAge), log.DefaultSegmentAge)
 	}
 	return c
 }
