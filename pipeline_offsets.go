@@ -60,6 +60,27 @@ func (p *pipeline) commitStart() error {
 	return nil
 }
 
+// checkFormerInputs returns an error if the group has a pipeline's offsets in a compacted topic that is no input. That
+// topic would keep its deleted keys for ever. Removing the mark instead would let an input that comes back miss deletions.
+//
+// The start of the pipeline reads and writes the same offsets, so it waits for them or reports why it cannot.
+func (p *pipeline) checkFormerInputs() error {
+	_, _ = p.store.groups.markPipelines(p.caller)
+	committed, _ := p.store.groups.FetchAll(p.caller, nil, p.o.Group, false)
+	for _, c := range committed {
+		topic := c.Partition.Topic
+		isInput := topic == p.o.Topic || slices.Contains(p.o.MoreTopics, topic)
+		if isInput || c.Metadata != offsets.PipelineMark {
+			continue
+		}
+		if config, _ := p.store.TopicConfig(topic); config.Cleanup&CleanupCompact != 0 {
+			return fmt.Errorf("%w: the compacted topic %q is no input any more, but would keep its deleted keys for this group for ever; "+
+				"remove the group's offsets in it with Groups.DeleteOffsets, or give this pipeline a group of its own", ErrInvalidOptions, topic)
+		}
+	}
+	return nil
+}
+
 // offsetOf returns the position of a source as the pipeline commits it.
 func (p *pipeline) offsetOf(s *source) OffsetCommit {
 	offset := s.offsetIn(p.store)

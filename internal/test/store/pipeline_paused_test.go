@@ -162,3 +162,25 @@ func TestRunPipeline_TombstonesWaitInAddedPartition(t *testing.T) {
 		b.wantOutput("value", "")
 	})
 }
+
+func TestRunPipeline_FormerInput(t *testing.T) {
+	withPipelineBed(t, oncelog.Options{}, 1, []string{"a"}, func(t *testing.T, b pipelineBed) {
+		ctx := t.Context()
+		check(b.CreateTopic(ctx, "prices", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
+		check(b.CreateTopic(ctx, "events", oncelog.TopicConfig{}))
+		stop := b.start(oncelog.PipelineOptions{MoreTopics: []string{"prices", "events"}}, copyRecord)
+		err := b.runToEnd(oncelog.PipelineOptions{}, copyRecord)
+		wantIs(t, err, oncelog.ErrInvalidOptions)
+		wantMentions(t, err, `"prices"`, "Groups.DeleteOffsets")
+
+		// The refused call has not fenced the running one.
+		mustAppend(t, b.Store, partition(0), "b")
+		time.Sleep(time.Second)
+		check(stop())
+		b.wantOutput("a", "b")
+
+		// A former input that is not compacted holds nothing back.
+		must(b.Groups().DeleteOffsets(ctx, "g", []oncelog.TopicPartition{{Topic: "prices"}}))
+		check(b.runToEnd(oncelog.PipelineOptions{}, copyRecord))
+	})
+}
