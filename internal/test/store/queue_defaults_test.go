@@ -148,6 +148,23 @@ func TestQueue_DefaultLetterTopicIsUnfit(t *testing.T) {
 	wantLettersIn(t, s.Store, long[1:]+".failed", "a")
 }
 
+func TestQueue_DefaultLetterTopicHasEvents(t *testing.T) {
+	s, ctx := newRestartable(t, 1, oncelog.Options{Manual: true}), t.Context()
+	check(s.CreateTopic(ctx, "t.failed", oncelog.TopicConfig{Partitions: 2}))
+	mustAppend(t, s.Store, partition(0), "job")
+	q := newQueue(t, s.Store, oncelog.QueueOptions{}) // The topic is still empty.
+	mustAppend(t, s.Store, oncelog.TopicPartition{Topic: "t.failed", Index: 1}, "event")
+	check(q.Reject(ctx, tryReceive(t, q)))
+	wantIs(t, q.Close(ctx), oncelog.ErrInvalidOptions)
+
+	_, err := s.NewQueue(ctx, plainQueue)
+	wantIs(t, err, oncelog.ErrInvalidOptions)
+	wantMentions(t, err, "no dead letters", "set DeadLetterTopic")
+	check(newQueue(t, s.Store, oncelog.QueueOptions{DeadLetterTopic: "dead"}).Close(ctx))
+	wantLettersIn(t, s.Store, "t.failed", "event")
+	wantLettersIn(t, s.Store, "dead", "job")
+}
+
 // TestQueue_DefaultLetterTopicChanges: a deleted topic is created again, and the letters wait while it is compacted.
 func TestQueue_DefaultLetterTopicChanges(t *testing.T) {
 	s, ctx := newRestartable(t, 1, oncelog.Options{Manual: true}), t.Context()
