@@ -5,19 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/batch"
 )
 
 var prices map[string]string
 
-// A worker pool bills 1,000 orders. One of them has no price and becomes a dead letter, which the program sends
-// again once the price is known. The guide docs/how-to/queues.md explains it.
+// A worker pool bills 1,000 orders. One of them has no price and becomes a dead letter, which the program
+// bills once the price is known. The guide docs/how-to/queues.md explains it.
 func Example_workerPool() {
 	ctx := context.Background()
 	store, err := oncelog.Open("data", oncelog.Options{FS: oncelog.NewMemFS(), Logger: slog.New(slog.DiscardHandler)})
@@ -28,14 +25,12 @@ func Example_workerPool() {
 
 	prices = map[string]string{"apples": "2.50"}
 	addOrders(ctx, store)
-	stopOn(resend(ctx, store))
-	billAll(ctx, store)
+	billAll(ctx, store, "orders", pool)
 
-	// The letter stays in its topic, but the second call does not send it again.
+	// The letter stays in its topic, but the second call does not bill it again.
 	prices["pears"] = "3.00"
 	for range 2 {
-		stopOn(resend(ctx, store))
-		billAll(ctx, store)
+		billAll(ctx, store, "orders.failed", resend)
 	}
 	stopOn(store.Close(ctx))
 	// Output:
@@ -50,38 +45,39 @@ func pool(ctx context.Context, store *oncelog.Store) error {
 		Queue:   oncelog.QueueOptions{Group: "billing", Topic: "orders"},
 		Workers: 16,
 	}
-	return store.RunPool(ctx, options, func(ctx context.Context, order *oncelog.Delivery, tx *oncelog.Txn) error {
-		price, known := prices[string(order.Value)]
-		if !known {
-			return oncelog.GiveUp(errors.New("the item has no price"))
-		}
-		_, err := tx.Send(ctx, "bills", oncelog.Message{Key: order.Key, Value: []byte(price)})
-		return err // after an error, the order is tried again later
-	})
+	return store.RunPool(ctx, options, billOrder)
 }
 
-// resend makes new orders of the dead letters that it has not sent before.
+func billOrder(ctx context.Context, order *oncelog.Delivery, tx *oncelog.Txn) error {
+	price, known := prices[string(order.Value)]
+	if !known {
+		return oncelog.GiveUp(errors.New("the item has no price"))
+	}
+	_, err := tx.Send(ctx, "bills", oncelog.Message{Key: order.Key, Value: []byte(price)})
+	return err // after an error, the order is tried again later
+}
+
+// resend gives the dead letters of the group to its handler again, until ctx ends.
 func resend(ctx context.Context, store *oncelog.Store) error {
 	if _, exists := store.TopicConfig("orders.failed"); !exists {
 		return nil // No order has failed yet.
 	}
-	// A large order may fit into its topic only if it is compressed.
-	o := oncelog.PipelineOptions{Group: "resend", Topic: "orders.failed", StopAtEnd: true, Compression: batch.CodecZstd}
-	return store.RunPipeline(ctx, o, func(_ context.Context, letter *oncelog.Record, out *oncelog.Output) error {
-		headers := slices.DeleteFunc(letter.Headers.Append(nil), func(h batch.RecordHeader) bool {
-			return strings.HasPrefix(h.Key, "__dlq.errors.")
-		})
-		return out.Send("orders", oncelog.Message{Key: letter.Key, Value: letter.Value, Headers: headers})
+	options := oncelog.PoolOptions{Queue: oncelog.QueueOptions{Group: "billing", Topic: "orders.failed"}}
+	return store.RunPool(ctx, options, func(ctx context.Context, letter *oncelog.Delivery, tx *oncelog.Txn) error {
+		if group, _ := letter.Headers.Get("__dlq.errors.group"); string(group) != "billing" {
+			return nil // Another group has given this order up.
+		}
+		return billOrder(ctx, letter, tx)
 	})
 }
 
-// billAll runs the pool until its backlog is empty, and prints the result.
-func billAll(ctx context.Context, store *oncelog.Store) {
+// billAll runs a pool until its topic has no backlog, and prints the result.
+func billAll(ctx context.Context, store *oncelog.Store, topic string, run func(context.Context, *oncelog.Store) error) {
 	running, stop := context.WithCancel(ctx)
 	var workers sync.WaitGroup
-	workers.Go(func() { stopOn(pool(running, store)) })
+	workers.Go(func() { stopOn(run(running, store)) })
 	for range time.Tick(10 * time.Millisecond) {
-		backlog, err := store.QueueBacklog(ctx, "billing", "orders")
+		backlog, err := store.QueueBacklog(ctx, "billing", topic)
 		if errors.Is(err, oncelog.ErrUnknownGroup) {
 			continue // The pool has not started yet.
 		}

@@ -44,8 +44,8 @@ func payInTime(ctx context.Context, store *oncelog.Store, id string) error {
 	})
 }
 
-func retryForADay(ctx context.Context, store *oncelog.Store, options oncelog.PoolOptions, post func(context.Context, []byte) error) error {
-	return store.RunPool(ctx, options, func(ctx context.Context, job *oncelog.Delivery, tx *oncelog.Txn) error {
+func retryForADay(ctx context.Context, store *oncelog.Store, post func(context.Context, []byte) error) error {
+	handle := func(ctx context.Context, job *oncelog.Delivery, tx *oncelog.Txn) error {
 		failure := post(ctx, job.Value)
 		if failure == nil {
 			return nil
@@ -61,9 +61,20 @@ func retryForADay(ctx context.Context, store *oncelog.Store, options oncelog.Poo
 			return oncelog.GiveUp(failure)
 		}
 		delay := min(max(time.Since(since), 10*time.Second), time.Hour)
-		_, err = tx.Send(ctx, "retries", retry.At(time.Now().Add(delay), ""))
+		_, err = tx.Send(ctx, "posting.later", retry.At(time.Now().Add(delay), ""))
 		return err
-	})
+	}
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	ended := make(chan error)
+	go func() { ended <- store.RunTimers(ctx, oncelog.TimerOptions{Topic: "posting.later", To: "posting.due"}) }()
+	for _, topic := range []string{"webhooks", "posting.due"} {
+		options := oncelog.PoolOptions{Queue: oncelog.QueueOptions{Group: "posting", Topic: topic}}
+		go func() { ended <- store.RunPool(ctx, options, handle) }()
+	}
+	first := <-ended
+	stop()
+	return errors.Join(first, <-ended, <-ended)
 }
 
 func TestTimersGuide_ShowsTestedCode(t *testing.T) {
@@ -94,24 +105,26 @@ func TestTimersGuide_Retries(t *testing.T) {
 	withTimerBed(t, oncelog.Options{}, func(t *testing.T, b *timerBed) {
 		ctx, stop := context.WithTimeout(t.Context(), 26*time.Hour)
 		defer stop()
-		for _, name := range []string{"webhooks", "retries"} {
+		for _, name := range []string{"webhooks", "posting.later", "posting.due"} {
 			check(b.CreateTopic(ctx, name, oncelog.TopicConfig{}))
 		}
 		must(b.writer.SendAndWait(ctx, "webhooks", message("", "down"), message("", "back soon")))
-		var timers sync.WaitGroup
-		timers.Go(func() { check(b.RunTimers(ctx, oncelog.TimerOptions{Topic: "retries", To: "webhooks"})) })
+		var mu sync.Mutex
 		began, attempts := time.Now(), map[string]int{}
-		options := oncelog.PoolOptions{Queue: oncelog.QueueOptions{Group: "posting", Topic: "webhooks"}, Workers: 1}
-		check(retryForADay(ctx, b.Store, options, func(_ context.Context, body []byte) error {
+		check(retryForADay(ctx, b.Store, func(_ context.Context, body []byte) error {
+			mu.Lock()
+			defer mu.Unlock()
 			attempts[string(body)]++
 			if string(body) == "down" || time.Since(began) < time.Minute {
 				return errors.New("no answer")
 			}
 			return nil
 		}))
-		timers.Wait()
+		if events := b.records("webhooks"); len(events) != 2 {
+			t.Errorf("the other readers of the two events get %d records", len(events))
+		}
 		// The attempts are at 0, 10, 20, 40 and so on up to 5,120 seconds, and then each hour until one is after a day.
-		if letters := b.records("webhooks.failed"); attempts["back soon"] != 5 || attempts["down"] != 11+23 || len(letters) != 1 {
+		if letters := b.records("posting.due.failed"); attempts["back soon"] != 5 || attempts["down"] != 11+23 || len(letters) != 1 {
 			t.Errorf("the attempts are %v, with %d dead letters", attempts, len(letters))
 		}
 	})
