@@ -65,8 +65,9 @@ type Options struct {
 	// See oncelog.TopicDefaults.
 	Topics map[string]string
 	// Declared lists topics that the broker creates before it serves clients, at startup and whenever
-	// the node becomes the leader of a cluster. A topic that exists is left unchanged. If a topic
-	// cannot be created, the broker logs the error.
+	// the node becomes the leader of a cluster. A topic that exists is changed only if it would remove
+	// records that its declaration keeps, as by oncelog.Store.EnsureTopic. If a topic cannot be created
+	// or changed, the broker logs the error.
 	Declared []DeclaredTopic
 	// Timers lists the timers that the broker runs, in a cluster on the leader; see oncelog.Store.RunTimers. It creates a
 	// missing input, and starts the timers again after an error. No client can give an input several partitions,

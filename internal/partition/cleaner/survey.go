@@ -16,8 +16,11 @@ type Policy struct {
 	DirtyRatioMin  float64       // 0: 0.5
 }
 
+// DefaultTombstoneAge is the default of Policy.TombstoneAge.
+const DefaultTombstoneAge = 24 * time.Hour
+
 func (p Policy) withDefaults() Policy {
-	p.TombstoneAge, p.DirtyRatioMin = cmp.Or(p.TombstoneAge, 24*time.Hour), cmp.Or(p.DirtyRatioMin, 0.5)
+	p.TombstoneAge, p.DirtyRatioMin = cmp.Or(p.TombstoneAge, DefaultTombstoneAge), cmp.Or(p.DirtyRatioMin, 0.5)
 	return p
 }
 

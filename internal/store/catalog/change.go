@@ -105,13 +105,18 @@ func (c *Catalog) addLocked(ctx context.Context, name string, total int) error {
 // changes. If a change of the level returns log.ErrOutcomeUnknown, the partitions are refused
 // until Reopen or ReopenStarved. The level cannot change while a partition has failed: log.ErrLatched.
 func (c *Catalog) AlterTopic(ctx context.Context, name string, config TopicConfig) error {
-	if err := c.configure(ctx, config, func() error { return c.alterLocked(ctx, name, config) }); err != nil {
+	return c.AlterTopicAndProperties(ctx, name, config, nil)
+}
+
+// AlterTopicAndProperties is AlterTopic that also stores some properties, in the same durable step.
+func (c *Catalog) AlterTopicAndProperties(ctx context.Context, name string, config TopicConfig, properties map[string]string) error {
+	if err := c.configure(ctx, config, func() error { return c.alterLocked(ctx, name, config, properties) }); err != nil {
 		return fmt.Errorf("alter topic %q: %w%s", name, err, datadir.Advice(err))
 	}
 	return nil
 }
 
-func (c *Catalog) alterLocked(ctx context.Context, name string, config TopicConfig) error {
+func (c *Catalog) alterLocked(ctx context.Context, name string, config TopicConfig, properties map[string]string) error {
 	if err := errors.Join(c.changeable(), ctx.Err(), c.o.validate(config)); err != nil {
 		return err
 	}
@@ -146,7 +151,7 @@ func (c *Catalog) alterLocked(ctx context.Context, name string, config TopicConf
 			return err
 		}
 	}
-	err := c.enact(ctx, &datadir.Change{Topics: []datadir.Topic{t}})
+	err := c.enact(ctx, &datadir.Change{Topics: []datadir.Topic{t}, Properties: properties})
 	if err != nil && levelChanges && c.inDoubt.Load() {
 		c.refuse(list, err)
 	}

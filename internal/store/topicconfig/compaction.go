@@ -10,10 +10,12 @@ import (
 	"github.com/oncelog/oncelog/internal/store/catalog"
 )
 
+const tombstoneKey = "delete.retention.ms"
+
 // compactionFields are the keys of the cleaner. Earlier releases stored their values in the settings
 // only; see record.Compaction.
 var compactionFields = []field{
-	{"delete.retention.ms", true,
+	{tombstoneKey, true,
 		func(c *Config, v string) { c.TombstoneAge = cmp.Or(limit(v), longest) },
 		func(c *Config) string { return limitText(c.TombstoneAge, "") }},
 	{lagMinKey, true,

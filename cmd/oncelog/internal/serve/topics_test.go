@@ -36,10 +36,10 @@ func TestTopics_Declared(t *testing.T) {
 	}
 }
 
-// TestTopics_EveryStart: a start makes the topics that are missing, and changes no other.
+// TestTopics_EveryStart: a start makes the topics that are missing, and makes no other keep less.
 func TestTopics_EveryStart(t *testing.T) {
 	disk := oncelog.NewMemFS()
-	for _, flags := range []string{"--topic a:3:cleanup.policy=compact", "--topic a:5:cleanup.policy=delete --topic b --partitions 2"} {
+	for _, flags := range []string{"--topic a:3:cleanup.policy=compact", "--topic a:5:cleanup.policy=[compact,delete] --topic b --partitions 2"} {
 		s, err := configured(t, "log.dir=/a\noncelog.topics=c", nil, strings.Fields("--listen 127.0.0.1:0 "+flags)...)
 		mustSucceed(t, err)
 		s.options.Store.FS = disk
