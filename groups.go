@@ -24,6 +24,9 @@ import (
 // The state of a group is in one partition of that topic. If that is damaged, unreadable or
 // absent, as in one of several directories of a broker, every method for the group returns a
 // *StateError, which wraps ErrStateUnavailable.
+//
+// If retention or DeleteRecords removes only markers and aborted records from a group's offset on, the group has missed
+// nothing, and its offset moves to the new start of the partition. The offsets of Kafka's clients stay, as in Kafka.
 type Groups struct {
 	//lint:ignore U1000 owner.Inside uses it.
 	groupsAccess
@@ -31,6 +34,7 @@ type Groups struct {
 	store   *Store
 	offsets *offsets.Store
 	waiting waitingLines // of Ack.WaitHandled
+	gaps    gaps
 
 	mu      sync.Mutex           // leaf
 	readers map[subscription]int // open ones
@@ -38,6 +42,8 @@ type Groups struct {
 	// and in a store that makes no such search.
 	earlyReaders map[subscription]bool
 	unmarked     []string // groups of pipelines whose offsets may lack their mark; see findPipelines
+	starts       map[subscription]*readerStart
+	closedStarts []*readerStart // of the readers that were closed last
 }
 
 // subscription is a topic with an open reader of a group.
@@ -100,7 +106,13 @@ func (g *Groups) Commit(ctx context.Context, group string, commits []OffsetCommi
 	if err := offsets.CheckPositions(commits); err != nil {
 		return err
 	}
-	_, err := g.offsets.Commit(ctx, group, commits, log.AppendOptions{Durability: o.Durability, NoWait: o.NoWait})
+	if err := g.storeStarts(ctx, group, commits, false); err != nil {
+		return err
+	}
+	if len(commits) > 0 { // A broker commits nothing, to have the topic of the offsets created.
+		g.noteOwn(group)
+	}
+	_, err := g.offsets.Commit(ctx, group, g.afterGaps(commits), log.AppendOptions{Durability: o.Durability, NoWait: o.NoWait})
 	return err
 }
 
@@ -135,7 +147,13 @@ func (g *Groups) commitPositions(ctx context.Context, c TransactionalCommit, t *
 	if err := offsets.CheckPositions(c.Offsets); err != nil {
 		return err
 	}
-	if t != nil && g.offsets.KeepsSent() {
+	isSent := t != nil && g.offsets.KeepsSent()
+	if err := g.storeStarts(ctx, c.Group, c.Offsets, isSent); err != nil {
+		return err
+	}
+	g.noteOwn(c.Group)
+	c.Offsets = g.afterGaps(c.Offsets)
+	if isSent {
 		c.Offsets = offsets.WithSentMark(c.Offsets)
 	}
 	_, err := g.commitTransactional(ctx, c, t)
@@ -378,7 +396,7 @@ func (g *Groups) expireUnread(ctx context.Context) error {
 	}
 	reads := func(group, topic string) bool { return early[subscription{group, topic}] || g.reads(group, topic) }
 	_, err := g.expire(ctx, reads)
-	return err
+	return errors.Join(err, g.tendGaps(ctx))
 }
 
 // published is what a commit has appended.
@@ -525,6 +543,9 @@ func (g *Groups) count(group, topic string, more int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	of := subscription{group, topic}
+	if more > 0 { // Later commits come from the new reader.
+		g.forgetClosedStartLocked(of)
+	}
 	if g.earlyReaders != nil {
 		g.earlyReaders[of] = true
 	}

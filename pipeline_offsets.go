@@ -16,7 +16,7 @@ import (
 // have offsets.PipelineMark, so expiry and the cleaner wait for it. Retention and DeleteRecords do not wait, because they
 // bound the disk and erase values. So the pipeline ends with an error if they overtake it.
 
-// startCommitMax is the number of offsets in one commit of commitStart.
+// startCommitMax is the number of offsets in one commit of the offsets at which a group begins.
 const startCommitMax = 1000
 
 // commitStart commits the offsets at which the workers begin, because their transactions include only those that have

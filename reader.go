@@ -65,6 +65,8 @@ type Reader struct {
 	share         partitionShare  // of the topic's partitions that it reads
 	unfollowed    []*unfollowed   // the topics of ReaderOptions.Partitions
 	onReset       func(Event)     // gets each EventOffsetReset, unless it is nil
+	start         *readerStart    // where its group may have begun; nil until the first records
+	isStartNoted  bool            // start has the present sources
 
 	guard   readerGuard
 	closed  atomic.Bool     // Close was called
@@ -117,7 +119,8 @@ type ReaderOptions struct {
 	//
 	// Partitions that were added while no reader of Group was running begin at their first record
 	// too. These are the ones after the last partition in which the group has a committed offset.
-	// So if Start is set, commit all of Reader.Offsets, and not only the partitions that had records.
+	// The first commit for the reader's records also stores where it has begun in the partitions that had
+	// none, so Start applies to a group only once.
 	Topic string
 	// Partitions makes the reader read only these. If their topic gets more, it reports EventPartitionsUnread.
 	Partitions []TopicPartition
@@ -446,6 +449,10 @@ func (r *Reader) release() {
 	r.drop()
 	for _, s := range r.sources {
 		s.view.Close()
+	}
+	if r.start != nil {
+		r.store.groups.leaveStart(r.start)
+		r.start = nil
 	}
 	r.polls = polls{}
 	r.watches.close()

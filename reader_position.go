@@ -93,6 +93,8 @@ func (r *Reader) ToCommitted(ctx context.Context) error {
 			return r.store.groups.explain(ctx, r.options.Group, f)
 		case f.Offset < 0, r.store.isReplaced(r.sources[i]): // A read-only store can be older than the view.
 			to = r.sources[i].start
+		default:
+			r.store.groups.noteOwn(r.options.Group)
 		}
 		if err := r.seekIn(r.sources[i], to); err != nil {
 			return err
@@ -278,6 +280,9 @@ func (r *Reader) behind(most int64) (n int64, err error) {
 	}
 	for _, s := range sources {
 		at := s.view.Position
+		if l, err := view.readable(s.TopicPartition); err == nil && at < l.Frontiers().LogStart {
+			at = r.afterGap(view, s)
+		}
 		if _, err := view.checkPosition(s); err != nil && at != 0 {
 			if at, err = r.locateReset(view, s, err); err != nil {
 				return n, fmt.Errorf("read %s from offset %d: %w", s.TopicPartition, s.view.Position, err)
@@ -294,6 +299,14 @@ func (r *Reader) behind(most int64) (n int64, err error) {
 		}
 	}
 	return n, nil
+}
+
+// afterGap returns the position of a source, or a later one if the reader's group has missed nothing up to there.
+func (r *Reader) afterGap(view *Store, s *source) int64 {
+	if r.options.Group == "" || view.isReplaced(s) {
+		return s.view.Position
+	}
+	return r.store.groups.afterGap(s.TopicPartition, s.view.Position)
 }
 
 // locateReset returns the offset at which the reader would continue after an error, or else that error.
@@ -347,6 +360,11 @@ func (r *Reader) reset(s *source, err error) error {
 	from := s.view.Position
 	if from == 0 && r.view().isReplaced(s) { // It skips nothing of the new topic.
 		r.adoptTopic(s)
+		return nil
+	}
+	if end := r.afterGap(r.view(), s); end > from && errors.Is(err, ErrOffsetOutOfRange) {
+		s.view.Position = end
+		r.markDue(s)
 		return nil
 	}
 	to, resets := r.resetsTo(r.view(), s, err)
@@ -415,6 +433,7 @@ func (r *Reader) adoptTopic(s *source) {
 	s.topicID = id
 	s.log = nil
 	s.start = Earliest()
+	r.isStartNoted = false
 	r.moveTo(s, 0)
 }
 

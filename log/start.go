@@ -19,6 +19,7 @@ import (
 // the logs of a pass go through these steps together:
 //
 //	choose   each log decides on its start, and becomes durable up to there
+//	announce the store sees the records below the new starts for the last time
 //	commit   a leader commits all starts, which readers see from then on
 //	enter    each log enters points with its start
 //	write    one rewrite of the files makes them durable
@@ -79,7 +80,9 @@ func (p startPass) run(ctx context.Context, logs []*Log) []startMove {
 	for limit := int64(1); len(waiting) > 0; limit *= 2 {
 		var moves []*startMove
 		moves, waiting = p.prepare(ctx, all, waiting, limit)
-		p.complete(ctx, moves)
+		afterDeletion := announceStarts(ctx, moves)
+		p.complete(ctx, slices.DeleteFunc(moves, (*startMove).isOutdated))
+		afterDeletion()
 		for i := range all {
 			if all[i].err == errRewound {
 				all[i] = startMove{log: logs[i]}
@@ -124,11 +127,28 @@ func (p startPass) prepare(ctx context.Context, all []startMove, places []int, l
 	for k, i := range places {
 		if m := &all[i]; skipped[k] {
 			left = append(left, i)
-		} else if m.err == nil && m.start != noStart && !m.isOutdated() {
+		} else if m.err == nil && m.start != noStart {
 			moves = append(moves, m)
 		}
 	}
 	return moves, left
+}
+
+// announceStarts passes the starts that will rise to the store, and returns the function to call after the deletion. It
+// leaves out the state topics, because the store may write to those meanwhile.
+func announceStarts(ctx context.Context, moves []*startMove) (after func()) {
+	starts := map[TopicPartition]int64{}
+	for _, m := range moves {
+		o := &m.log.o
+		rises := m.start > m.log.front.LogStart() && !m.isOutdated()
+		if rises && o.host.BeforeStarts != nil && !o.Partition.Internal() {
+			starts[o.Partition] = m.start
+		}
+	}
+	if len(starts) == 0 {
+		return func() {}
+	}
+	return moves[0].log.o.host.BeforeStarts(ctx, starts)
 }
 
 // complete runs the other steps.

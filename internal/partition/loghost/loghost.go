@@ -55,6 +55,9 @@ type Options struct {
 	Refusals producerstate.Refusals
 	// Files limits the open segments of several logs.
 	Files *segment.Files
+	// BeforeStarts is called with the new starts of some logs of a store, while the records below them can still be read.
+	// The function that it returns is called after the deletion. BeforeStarts may be nil.
+	BeforeStarts func(context.Context, map[storage.TopicPartition]int64) (after func())
 	// Clock measures ages. The default is a clock that uses log.Options.Now.
 	Clock *clock.Clock
 }

@@ -48,6 +48,7 @@ func (ld loader) options(m datadir.StoredPartition, points log.Points) log.Optio
 		}
 		c.mu.RUnlock()
 		host.Checkpoints, o.Workers = c.checkpoints, c.workers
+		host.BeforeStarts = c.o.BeforeStarts
 		if c.member != nil {
 			host.Backing = memberBacking{c.backing, c.member}
 		} else if c.backing != nil {

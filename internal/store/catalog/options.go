@@ -58,8 +58,10 @@ type Options struct {
 	CompactionOf func(t *TopicInfo, defaults TopicConfig) (TopicConfig, bool)
 	// FirstUnread returns the offset from which on a partition must keep its tombstones. nil: there is none.
 	FirstUnread func(context.Context, topic.Partition) int64
-	sizes       *sizes
-	Events      func(Event) // may be nil; must not call methods that change the catalog, since changeMu may be held
+	// BeforeStarts is that of loghost.Options.
+	BeforeStarts func(context.Context, map[topic.Partition]int64) (after func())
+	sizes        *sizes
+	Events       func(Event) // may be nil; must not call methods that change the catalog, since changeMu may be held
 }
 
 // Defaults of Options.

@@ -71,13 +71,17 @@ type client struct {
 func (c *client) group() string { return "g-" + c.id }
 
 // mayCommit reports whether the group can have an offset from the transaction with a serial number.
-// It is lowered when the partition lost records, which Prepare prevents.
-func (c *client) mayCommit(serial, offset int64) bool {
+// It is lowered when the partition lost records, which Prepare prevents. It is raised only if missesNothing allows that.
+func (c *client) mayCommit(serial, offset int64, missesNothing func(from, to int64) bool) bool {
 	i := slices.IndexFunc(c.transactions, func(t *transaction) bool { return int64(t.serial) == serial })
-	if i >= 0 && c.transactions[i].prepared != "" {
-		return offset == c.transactions[i].consumed
+	if i < 0 {
+		return false
 	}
-	return i >= 0 && offset <= c.transactions[i].consumed
+	t := c.transactions[i]
+	if offset > t.consumed {
+		return missesNothing(t.consumed, offset)
+	}
+	return offset == t.consumed || t.prepared == ""
 }
 
 // restart makes a client start again. A transaction for which no commit was requested can never
