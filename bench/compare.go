@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/oncelog/oncelog/internal/basics/text"
+	"github.com/oncelog/oncelog/internal/basics/textfile"
 )
 
 // Errors of reading and comparing reports.
@@ -36,7 +36,7 @@ func ReadReport(from io.Reader) (*Report, error) {
 		return nil, fmt.Errorf("%w: longer than %d bytes", ErrNoReport, reportMax)
 	}
 	r, n := &Report{}, 0
-	for line := range bytes.Lines(text.Decode(b)) { // an editor may have saved it
+	for line := range bytes.Lines(textfile.Decode(b)) { // an editor may have saved it
 		if n++; n > 1 && len(bytes.TrimSpace(line)) == 0 {
 			continue
 		}

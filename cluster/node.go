@@ -7,7 +7,7 @@ import (
 	"net"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/basics/text"
+	"github.com/oncelog/oncelog/internal/basics/textfile"
 	"github.com/oncelog/oncelog/internal/cluster/member"
 	"github.com/oncelog/oncelog/internal/cluster/node"
 	"github.com/oncelog/oncelog/internal/cluster/transport"
@@ -42,7 +42,7 @@ func NewKey() ([]byte, error) { return transport.NewKey() }
 
 // SharedKey returns Options.TLS for nodes that all have the same text from NewKey. Further
 // certificates in the text are trusted too, so that the nodes can change to a new key one by one.
-func SharedKey(pem []byte) (*tls.Config, error) { return transport.SharedKey(text.PEM(pem)) }
+func SharedKey(pem []byte) (*tls.Config, error) { return transport.SharedKey(textfile.PEM(pem)) }
 
 // Errors of a Node. Its stores return oncelog.ErrNotLeader for writes that were not made, and
 // oncelog.ErrOutcomeUnknown for those that waited while the node lost its leadership.

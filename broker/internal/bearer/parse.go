@@ -13,7 +13,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 	"github.com/go-jose/go-jose/v4/json"
 
-	"github.com/oncelog/oncelog/internal/basics/text"
+	"github.com/oncelog/oncelog/internal/basics/textfile"
 )
 
 // This file reads key sets as leniently as Kafka does, because providers are tested against Kafka and not against
@@ -40,7 +40,7 @@ func parseKeys(content []byte) (keys keySet, dropped []droppedKey, err error) {
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
 	}
-	if json.Unmarshal(strictJSON(text.Decode(content)), &set) != nil || set.Keys == nil {
+	if json.Unmarshal(strictJSON(textfile.Decode(content)), &set) != nil || set.Keys == nil {
 		return nil, nil, errNoKeySet
 	}
 	for i, raw := range set.Keys {

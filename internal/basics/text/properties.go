@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf16"
-	"unicode/utf8"
 )
 
 // Property is a line of a file of properties.
@@ -26,12 +25,10 @@ func (e *LineError) Error() string { return fmt.Sprintf("line %d: %s", e.Line, e
 // spaces are what separates and surrounds keys and values.
 const spaces = " \t\f"
 
-// Properties decodes a file as java.util.Properties does. Comment lines begin with '#' or '!'.
+// Properties parses the text of a file as java.util.Properties does. Comment lines begin with '#' or '!'.
 // Other lines have a key, then '=', ':' or white space, then the value. A backslash escapes the
-// next character or joins the next line. In addition to Java's Latin-1 it takes the encodings of
-// Decode. The error is a *LineError.
-func Properties(b []byte) (all []Property, err error) {
-	content := latin1(Decode(b))
+// next character or joins the next line. The error is a *LineError.
+func Properties(content string) (all []Property, err error) {
 	content = strings.ReplaceAll(strings.ReplaceAll(content, "\r\n", "\n"), "\r", "\n")
 	var joined string // a line that continues
 	begin, n := 0, 0
@@ -61,18 +58,6 @@ func Properties(b []byte) (all []Property, err error) {
 		return appendProperty(all, joined, begin)
 	}
 	return all, nil
-}
-
-// latin1 returns text that is not UTF-8 as what it then is.
-func latin1(b []byte) string {
-	if utf8.Valid(b) {
-		return string(b)
-	}
-	runes := make([]rune, len(b))
-	for i, c := range b {
-		runes[i] = rune(c)
-	}
-	return string(runes)
 }
 
 // continues reports whether a line continues on the next one, because it ends in an odd number of

@@ -1,11 +1,9 @@
 package text
 
 import (
-	"encoding/binary"
 	"maps"
 	"strings"
 	"testing"
-	"unicode/utf16"
 )
 
 // allProperties has everything that a file of properties may have.
@@ -53,7 +51,7 @@ var javaProperties = map[string]string{
 
 // parse returns what a file of properties says last of each key.
 func parse(content []byte) (map[string]string, error) {
-	all, err := Properties(content)
+	all, err := Properties(string(content))
 	values := map[string]string{}
 	for _, p := range all {
 		values[p.Key] = p.Value
@@ -64,15 +62,9 @@ func parse(content []byte) (map[string]string, error) {
 // TestProperties_Java compares with Java, also after editors have saved the file in their
 // ways.
 func TestProperties_Java(t *testing.T) {
-	utf16File := []byte{0xff, 0xfe}
-	for _, unit := range utf16.Encode([]rune(allProperties)) {
-		utf16File = binary.LittleEndian.AppendUint16(utf16File, unit)
-	}
 	unix := strings.ReplaceAll(allProperties, "\r\n", "\n")
 	for name, content := range map[string]string{
 		"as it is":         allProperties,
-		"byte order mark":  "\ufeff" + allProperties,
-		"UTF-16":           string(utf16File),
 		"lines of Windows": strings.ReplaceAll(unix, "\n", "\r\n"),
 		"old lines of Mac": strings.ReplaceAll(unix, "\n", "\r"),
 	} {
@@ -80,9 +72,6 @@ func TestProperties_Java(t *testing.T) {
 		if err != nil || !maps.Equal(got, javaProperties) {
 			t.Errorf("%s: got %q, %v", name, got, err)
 		}
-	}
-	if got, err := parse([]byte("a=\xfc")); err != nil || got["a"] != "ü" {
-		t.Errorf("Latin-1: got %q, %v", got, err)
 	}
 	for _, bad := range []string{"a=\\u12", "a=\\u12xy", "a\x00"} {
 		if got, err := parse([]byte(bad)); err == nil {
@@ -94,6 +83,6 @@ func TestProperties_Java(t *testing.T) {
 func FuzzProperties(f *testing.F) {
 	f.Add([]byte(allProperties))
 	f.Fuzz(func(t *testing.T, content []byte) {
-		_, _ = Properties(content) // it must not panic
+		_, _ = Properties(string(content)) // it must not panic
 	})
 }

@@ -19,8 +19,8 @@ type lines struct {
 	n    int // number of the last line returned, from 1
 }
 
-// newLines returns the lines of a file, in any encoding that package text knows.
-func newLines(b []byte) *lines { return &lines{rest: text.Decode(b)} }
+// newLines returns the lines of a file, in any encoding that decode knows.
+func newLines(b []byte) *lines { return &lines{rest: decode(b)} }
 
 // next returns the next line without its end.
 func (s *lines) next() (string, bool) {

@@ -85,7 +85,7 @@ func CheckMeta(b []byte) error {
 
 // readProperties decodes the file. The error is a *FormatError.
 func readProperties(b []byte) ([]text.Property, error) {
-	all, err := text.Properties(b)
+	all, err := text.Properties(decodeProperties(b))
 	if bad, ok := errors.AsType[*text.LineError](err); ok {
 		return nil, &FormatError{Line: bad.Line, Reason: bad.Reason}
 	}

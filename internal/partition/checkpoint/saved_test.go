@@ -83,3 +83,10 @@ func TestReadMeta_UTF16WithoutMark(t *testing.T) {
 	_, err := ReadMeta([]byte(content))
 	checkRefused(t, content, err, 1, "save the file as UTF-8")
 }
+
+func TestReadMeta_Latin1(t *testing.T) {
+	meta, err := ReadMeta([]byte("rack=\xfc\n"))
+	if err != nil || meta.Properties["rack"] != "ü" {
+		t.Errorf("got %q, %v", meta.Properties, err)
+	}
+}

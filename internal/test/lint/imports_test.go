@@ -6,7 +6,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"testing"
 )
+
+// textModule decodes the files that people edit. Programs that use only the library do not link it.
+const textModule = "golang.org/x/text"
 
 // Other modules that all packages may import, that some packages may import in addition,
 // and that tests may import.
@@ -23,11 +27,12 @@ var (
 	raftModules = []string{"go.etcd.io/raft/v3", "google.golang.org/protobuf/proto"}
 	moreModules = map[string][]string{
 		"cmd":                           {"github.com/prometheus/client_golang", "github.com/spf13/cobra", "github.com/spf13/pflag", "github.com/twmb/franz-go"},
-		"cmd/oncelog/internal/keystore": {"github.com/pavlo-v-chernykh/keystore-go/v4", "github.com/youmark/pkcs8", "software.sslmate.com/src/go-pkcs12"},
+		"cmd/oncelog/internal/keystore": {"github.com/pavlo-v-chernykh/keystore-go/v4", "github.com/youmark/pkcs8", "software.sslmate.com/src/go-pkcs12", textModule},
 		"bench":                         {"github.com/spf13/cobra", "github.com/twmb/franz-go/pkg/kmsg", "github.com/HdrHistogram/hdrhistogram-go"},
 		"broker":                        {"github.com/twmb/franz-go/pkg/kmsg"},
 		"broker/examples/minibroker":    {"github.com/twmb/franz-go/pkg/kbin"},
 		"internal/basics/bandwidth":     {"golang.org/x/time/rate"},
+		"internal/basics/textfile":      {textModule},
 		"internal/measure/loadgen":      {"github.com/twmb/franz-go", "github.com/HdrHistogram/hdrhistogram-go"},
 		"internal/measure/timeline":     {"github.com/HdrHistogram/hdrhistogram-go"},
 		"internal/test/tierbench":       {"github.com/aws/aws-sdk-go-v2"},
@@ -110,6 +115,30 @@ func checkOthers(s *source) (complaints []string) {
 		}
 	}
 	return complaints
+}
+
+// TestImports_LibraryWithoutText follows the imports of the root package, and of all packages that it reaches.
+func TestImports_LibraryWithoutText(t *testing.T) {
+	sources := slices.DeleteFunc(slices.Clone(load(t)), (*source).isTest)
+	reached := []string{""}
+	for n := 0; n < len(reached); n++ {
+		for _, s := range sources {
+			if s.pkg() != reached[n] {
+				continue
+			}
+			for _, i := range s.file.Imports {
+				if name, _ := strconv.Unquote(i.Path.Value); within(name, textModule) {
+					t.Error(s.at(i.Pos(), "the root package depends on %q, which therefore may not import %s", s.pkg(), name))
+				}
+				if pkg, ours := ourPackage(i.Path.Value); ours && !slices.Contains(reached, pkg) {
+					reached = append(reached, pkg)
+				}
+			}
+		}
+	}
+	if !slices.Contains(reached, "internal/basics/text") {
+		t.Errorf("the root package reaches only %q", reached)
+	}
 }
 
 // within reports whether a slash-separated name is folder or below it.

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/oauth2/clientcredentials"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
-	"github.com/oncelog/oncelog/internal/basics/text"
+	"github.com/oncelog/oncelog/internal/basics/textfile"
 )
 
 // tokenSource returns the token for one authentication. Its errors contain no secret.
@@ -105,7 +105,7 @@ func tokenOfFile(file string) (string, error) {
 		// The Kafka client would take a wrapped error of the system for one of the network, and retry.
 		return "", fmt.Errorf("read the token: %v", err)
 	}
-	return tokenIn(string(text.Decode(content)), file)
+	return tokenIn(string(textfile.Decode(content)), file)
 }
 
 func tokenOfVariable(context.Context) (string, error) {

@@ -13,7 +13,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/keystore"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
-	"github.com/oncelog/oncelog/internal/basics/text"
+	"github.com/oncelog/oncelog/internal/basics/textfile"
 	"github.com/oncelog/oncelog/internal/cluster/transport"
 )
 
@@ -87,5 +87,5 @@ func ReadKey(keyFile, authoritiesFile string) (k Key, err error) {
 // readPEM returns the PEM blocks of a file, in whichever way an editor has saved it.
 func readPEM(name string) ([]byte, error) {
 	saved, err := settings.ReadFile(name)
-	return text.PEM(saved), err
+	return textfile.PEM(saved), err
 }

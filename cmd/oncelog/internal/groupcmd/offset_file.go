@@ -14,7 +14,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
-	"github.com/oncelog/oncelog/internal/basics/text"
+	"github.com/oncelog/oncelog/internal/basics/textfile"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/grouplag"
 )
@@ -67,7 +67,7 @@ func readOffsetFile(path string, stdin io.Reader, group string, old bool) (offse
 // parseOffsetFile parses the formats that the help of 'group reset' lists.
 func parseOffsetFile(b []byte, group string, old bool) (offsetFile, error) {
 	p := offsetParser{offsetFile: offsetFile{offsets: positions{}, applied: positions{}}, old: old}
-	content := withoutRemarks(string(text.Decode(b)))
+	content := withoutRemarks(string(textfile.Decode(b)))
 	var err error
 	if start := strings.TrimSpace(content); strings.HasPrefix(start, "{") || strings.HasPrefix(start, "[") {
 		err = p.parseJSON(content)

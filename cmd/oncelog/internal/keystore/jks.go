@@ -11,17 +11,16 @@ import (
 	"strings"
 
 	jks "github.com/pavlo-v-chernykh/keystore-go/v4"
+	"golang.org/x/text/encoding/charmap"
 )
 
 var errSeveralKeys = errors.New("it has several keys: copy one into a store of its own, with keytool -importkeystore -srcalias")
 
 // latin1 returns a password as the library takes it, with a byte for each character.
-func latin1(password string) (b []byte, err error) {
-	for _, r := range password {
-		if r > 0xff {
-			return nil, errors.New("a password of JKS has a character beyond Latin-1: change it, or convert the store to PKCS12")
-		}
-		b = append(b, byte(r))
+func latin1(password string) ([]byte, error) {
+	b, err := charmap.ISO8859_1.NewEncoder().Bytes([]byte(password))
+	if err != nil {
+		return nil, errors.New("a password of JKS has a character beyond Latin-1: change it, or convert the store to PKCS12")
 	}
 	return b, nil
 }

@@ -11,23 +11,23 @@ import (
 
 	"github.com/youmark/pkcs8"
 
-	"github.com/oncelog/oncelog/internal/basics/text"
+	"github.com/oncelog/oncelog/internal/basics/textfile"
 )
 
 func pairOfPEM(chain, key []byte, password string) (tls.Certificate, error) {
-	if key = text.Decode(key); !bytes.Contains(key, []byte("-----BEGIN")) {
+	if key = textfile.Decode(key); !bytes.Contains(key, []byte("-----BEGIN")) {
 		return tls.Certificate{}, errors.New("it has no key in PEM, PKCS12 or JKS")
 	}
 	plain, err := decrypted(key, password)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	return tls.X509KeyPair(text.PEM(chain), plain)
+	return tls.X509KeyPair(textfile.PEM(chain), plain)
 }
 
 // decrypted returns PEM in which the key of a text is not encrypted.
 func decrypted(saved []byte, password string) ([]byte, error) {
-	for block, rest := pem.Decode(append(text.PEM(saved), saved...)); block != nil; block, rest = pem.Decode(rest) {
+	for block, rest := pem.Decode(append(textfile.PEM(saved), saved...)); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type == "ENCRYPTED PRIVATE KEY" {
 			return decryptPKCS8(block.Bytes, password)
 		}
@@ -40,7 +40,7 @@ func decrypted(saved []byte, password string) ([]byte, error) {
 			return encoded(block.Type, der), nil
 		}
 	}
-	return text.PEM(saved), nil
+	return textfile.PEM(saved), nil
 }
 
 func decryptPKCS8(der []byte, password string) ([]byte, error) {
@@ -71,7 +71,7 @@ func encoded(kind string, der []byte) []byte {
 
 // Certificates returns the certificates in a text with PEM. Like crypto/x509, it skips those that it cannot parse.
 func Certificates(saved []byte) (list []*x509.Certificate) {
-	for block, rest := pem.Decode(text.PEM(saved)); block != nil; block, rest = pem.Decode(rest) {
+	for block, rest := pem.Decode(textfile.PEM(saved)); block != nil; block, rest = pem.Decode(rest) {
 		if c, err := x509.ParseCertificate(block.Bytes); block.Type == kindCertificate && err == nil {
 			list = append(list, c)
 		}

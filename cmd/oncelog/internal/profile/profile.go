@@ -14,7 +14,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
-	"github.com/oncelog/oncelog/internal/basics/text"
+	"github.com/oncelog/oncelog/internal/basics/textfile"
 )
 
 const (
@@ -126,7 +126,7 @@ func (s Store) Selected() (string, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}
-	return strings.TrimSpace(string(text.Decode(content))), err
+	return strings.TrimSpace(string(textfile.Decode(content))), err
 }
 
 // Select makes a profile the default.

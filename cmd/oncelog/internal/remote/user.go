@@ -18,7 +18,7 @@ import (
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
-	"github.com/oncelog/oncelog/internal/basics/text"
+	"github.com/oncelog/oncelog/internal/basics/textfile"
 )
 
 // mechanisms are those for which a broker stores passwords.
@@ -97,7 +97,7 @@ func ReadSecret(flag, file string, in io.Reader) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", flag, err)
 	}
-	line := bytes.TrimRight(text.Decode(saved), "\r\n")
+	line := bytes.TrimRight(textfile.Decode(saved), "\r\n")
 	if len(line) == 0 || len(saved) > passwordMax || bytes.ContainsAny(line, "\r\n") {
 		return "", fmt.Errorf("%s %s: want one line with the password", flag, file)
 	}

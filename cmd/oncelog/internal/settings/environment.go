@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/oncelog/oncelog/internal/basics/text"
+	"github.com/oncelog/oncelog/internal/basics/textfile"
 )
 
 // ofScripts are variables that Kafka's scripts and images use, and that are no properties.
@@ -84,7 +84,7 @@ func (v Value) inImage() string {
 	if v.Source != FromVariable || v.provided || !strings.Contains(v.Text, `\`) {
 		return v.Text
 	}
-	list, err := text.Properties([]byte("name=" + strings.NewReplacer("\r", `\r`, "\n", `\n`).Replace(v.Text)))
+	list, err := textfile.Properties([]byte("name=" + strings.NewReplacer("\r", `\r`, "\n", `\n`).Replace(v.Text)))
 	if err != nil {
 		return v.Text
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/oncelog/oncelog/internal/basics/text"
+	"github.com/oncelog/oncelog/internal/basics/textfile"
 )
 
 // Module is an entry of Java's configuration of logins (JAAS):
@@ -60,7 +60,7 @@ func ReadJAAS(file string) (map[string][]Module, error) {
 	if err != nil {
 		return nil, err
 	}
-	sections, err := (&scanner{text: []rune(string(text.Decode(content)))}).sections()
+	sections, err := (&scanner{text: []rune(string(textfile.Decode(content)))}).sections()
 	if err != nil {
 		return nil, fmt.Errorf("%s is wrong %w", file, err)
 	}

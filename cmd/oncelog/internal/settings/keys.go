@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/keystore"
-	"github.com/oncelog/oncelog/internal/basics/text"
+	"github.com/oncelog/oncelog/internal/basics/textfile"
 )
 
 // KeyStore returns the private key and its certificates. It reports false after a problem.
@@ -69,7 +69,7 @@ func passwordOf(get Getter, of string) string {
 	if err != nil {
 		file.Warn("names no file in %s that can be read", secretsDir)
 	}
-	return strings.TrimRight(string(text.Decode(content)), "\r\n")
+	return strings.TrimRight(string(textfile.Decode(content)), "\r\n")
 }
 
 // contentOf returns the text of a property, or the file that a store names, and the property that it

@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/basics/text"
+	"github.com/oncelog/oncelog/internal/basics/textfile"
 )
 
 // Properties has the properties of one run. The name of a property is Kafka's, or begins with
@@ -48,7 +49,7 @@ func readProperties(file string) ([]text.Property, error) {
 	if err != nil {
 		return nil, err
 	}
-	list, err := text.Properties(content)
+	list, err := textfile.Properties(content)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}

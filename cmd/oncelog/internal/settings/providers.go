@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/oncelog/oncelog/internal/basics/text"
+	"github.com/oncelog/oncelog/internal/basics/textfile"
 )
 
 // placeholder matches ${provider:key} and ${provider:path:key}.
@@ -60,7 +60,7 @@ func (p *Properties) provide(provider, path, key string) (string, error) {
 			return "", fmt.Errorf("%q is not the name of a file in %s", key, path)
 		}
 		content, err := ReadFile(filepath.Join(path, key))
-		return string(text.Decode(content)), err
+		return string(textfile.Decode(content)), err
 	}
 	return "", fmt.Errorf("%s must be EnvVarConfigProvider, FileConfigProvider or DirectoryConfigProvider of %s", class.Name, strings.TrimSuffix(providerPackage, "."))
 }
