@@ -34,7 +34,7 @@ const gapTime = 5 * time.Second
 
 // gap is a range of offsets without a committed record.
 type gap struct {
-	topic    TopicID
+	log      *log.Log // Another log of the partition may have other records at those offsets.
 	from, to int64
 }
 
@@ -53,7 +53,7 @@ func (g *gaps) note(tp TopicPartition, next gap) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	last, found := g.byPartition[tp]
-	if found && last.topic == next.topic && next.from <= last.to && last.from <= next.to {
+	if found && last.log == next.log && next.from <= last.to && last.from <= next.to {
 		next.from = min(next.from, last.from)
 		next.to = max(next.to, last.to)
 	}
@@ -72,10 +72,16 @@ func (g *Groups) afterGap(tp TopicPartition, offset int64) int64 {
 	if offset < last.from || offset >= last.to {
 		return offset
 	}
-	if id, _ := g.store.catalog.TopicID(tp.Topic); id != last.topic {
+	if !g.isCurrent(tp, last) {
 		return offset
 	}
 	return last.to
+}
+
+// isCurrent reports whether a partition still has the log of a gap.
+func (g *Groups) isCurrent(tp TopicPartition, of gap) bool {
+	l, err := g.store.readable(tp)
+	return err == nil && l == of.log
 }
 
 // afterGaps returns the commits with afterGap applied. It does not change its argument.
@@ -165,14 +171,17 @@ func (g *Groups) findGaps(ctx context.Context, starts map[TopicPartition]int64) 
 // findGap is findGaps for one partition. It begins with the highest offset, and ends at the first group that will miss a
 // record, because the groups behind it will miss that record too.
 func (g *Groups) findGap(ctx context.Context, tp TopicPartition, positions []int64, start int64) error {
-	id, _ := g.store.catalog.TopicID(tp.Topic)
+	l, err := g.store.readable(tp)
+	if err != nil {
+		return err
+	}
 	slices.Sort(positions)
 	to := start
 	for _, from := range slices.Backward(slices.Compact(positions)) {
 		if isGap, err := g.store.isGap(ctx, tp, from, to); !isGap {
 			return err
 		}
-		g.gaps.note(tp, gap{topic: id, from: from, to: start})
+		g.gaps.note(tp, gap{log: l, from: from, to: start})
 		to = min(from, start)
 	}
 	return nil
@@ -242,20 +251,20 @@ func (g *Groups) leaveGaps(ctx context.Context) error {
 	return err
 }
 
-// tendGaps moves the offsets that a deletion has had to leave, and forgets the topics and groups that are gone.
+// tendGaps moves the offsets that a deletion has had to leave, and forgets the logs and groups that are gone.
 func (g *Groups) tendGaps(ctx context.Context) error {
 	g.gaps.mu.Lock()
-	found := maps.Clone(g.gaps.byPartition)
-	own := slices.Collect(maps.Keys(g.gaps.own))
+	outdated := maps.Clone(g.gaps.byPartition)
+	gone := slices.Collect(maps.Keys(g.gaps.own))
 	g.gaps.mu.Unlock()
-	maps.DeleteFunc(found, func(tp TopicPartition, _ gap) bool { return g.store.catalog.Total(tp.Topic) > 0 })
-	own = slices.DeleteFunc(own, func(group string) bool {
+	maps.DeleteFunc(outdated, g.isCurrent)
+	gone = slices.DeleteFunc(gone, func(group string) bool {
 		_, err := g.offsets.Describe(ctx, group)
 		return !errors.Is(err, ErrUnknownGroup)
 	})
 	g.gaps.mu.Lock()
-	maps.DeleteFunc(g.gaps.byPartition, func(tp TopicPartition, last gap) bool { return found[tp] == last })
-	for _, group := range own {
+	maps.DeleteFunc(g.gaps.byPartition, func(tp TopicPartition, last gap) bool { return outdated[tp] == last })
+	for _, group := range gone {
 		delete(g.gaps.own, group)
 	}
 	g.gaps.mu.Unlock()

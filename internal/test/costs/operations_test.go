@@ -26,6 +26,7 @@ const (
 	oneFile      = "One file has the recovery points of all partitions."
 	searchByTime = "A search by time reads up to 1 MiB from the position that the index gives, and never more."
 	erasure      = "The erasure that follows overwrites what the journal has had since the last one."
+	groupGaps    = "A deletion looks at the offset of each group, and reads from the highest one to the first committed record."
 	sealing      = "The last segment is sealed first, which writes its indexes and the state of its producers."
 	upkeep       = "Maintenance looks at all partitions every few seconds."
 	tableEnds    = "The check for conflicts looks at the end of each partition of the table."
@@ -221,7 +222,8 @@ var operations = []operation{
 	{name: "creating a topic", needs: needs{walks: groups, why: staleOffsets}, run: createTopic},
 	{name: "deleting a small topic", needs: needs{lists: allPartitions, walks: groups, why: oneFile + "\n" + erasure}, run: func(s *site) { deleteTopic(s, bills) }},
 	{name: "deleting the large topic", needs: needs{touches: partitions | segments, lists: otherPartitions | groups, why: "Each group loses its offsets.\n" + erasure}, run: func(s *site) { deleteTopic(s, orders) }},
-	{name: "retention of all records", needs: needs{touches: partitions | segments, lists: otherPartitions | producers | aborts, why: sealing + "\n" + erasure}, run: func(s *site) {
+	{name: "retention of all records", needs: needs{touches: partitions | segments, lists: otherPartitions | producers | aborts, walks: groups, why: sealing + "\n" + erasure + "\n" + groupGaps}, run: func(s *site) {
+		fetch(s, 1) // The groups have read up to here, and the first read of a segment has checked its indexes.
 		check(s.store.ChangeTopic(ctx, orders, replaceWith(oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionAge: time.Minute})))
 		s.countWithMinutes(6, func() {})
 		expect("records", scan(s.store), 0)

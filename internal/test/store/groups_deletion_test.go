@@ -88,6 +88,22 @@ func TestRetention_CaughtUpGroupGoesOn(t *testing.T) {
 	}
 }
 
+// A program that runs briefly gets its retention in Close.
+func TestRetention_MovesGroupInClose(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, ctx := newRestartable(t, 2, oncelog.Options{}), t.Context()
+		check(s.ChangeTopic(ctx, "t", replace.With(keptFor(time.Minute))))
+		check(s.Transact(ctx, sending("apples", 0)))
+		commitAt(t, s.Store, "g", 1)
+		s.restart()
+		time.Sleep(2 * time.Minute)
+		appendValues(t, s.Store, 1, "pears")
+		s.restart()
+		wantLogStart(t, s.Store, 2)
+		wantRecords(t, newReader(t, s.Store, mailing), "1:0=pears")
+	})
+}
+
 func wantLogStart(t *testing.T, s *oncelog.Store, want int64) {
 	t.Helper()
 	if got := must(must(s.Find(partition(0))).Offsets()).LogStart; got != want {
