@@ -89,8 +89,10 @@ started. The group's share.isolation.level replaces --isolation.
 
 ` + ui.ClientHelp + `
 
-Exit status: 0 all is printed, or Ctrl-C ended --follow, 1 damage found, 2 any
-other error (wrong usage and offsets out of range included), or stopped.`
+Exit status: 0 all is printed that the isolation level shows, or Ctrl-C ended
+--follow, 1 damage found, 2 any other error (wrong usage and offsets out of
+range included), or stopped. At read_committed, the output ends at the oldest
+ongoing transaction.`
 
 const consumeExamples = `  # all committed records of a topic
   oncelog consume /var/lib/kafka/data --topic orders

@@ -96,9 +96,9 @@ func TestDump_ContinuesAfterError(t *testing.T) {
 			t.Errorf("output lacks %q:\n%s", want, stdout)
 		}
 	}
-	want := `oncelog: data/t-0/00000000000000000000.log: no permission; run as the user that Kafka runs as, or on a copy
+	want := `oncelog: data/t-0/00000000000000000000.log: no permission; run as the user that owns the store, or on a copy
 oncelog: data/t-1/00000000000000000000.log: input/output error
-oncelog: data/t-2: no permission; run as the user that Kafka runs as, or on a copy
+oncelog: data/t-2: no permission; run as the user that owns the store, or on a copy
 `
 	if stderr != want {
 		t.Errorf("got %s\nwant %s", stderr, want)

@@ -204,7 +204,7 @@ func TestRecover_NoPermission(t *testing.T) {
 	}
 	mem := tornInMemory(t)
 	_, _, err := recoverOf(t.Context(), t, clitest.Refusing{FS: mem, List: map[string]error{"data": fs.ErrPermission}}, "data")
-	if ui.ExitCode(err) != ui.ExitFailed || err.Error() != "data: no permission; run as the user that Kafka runs as, or on a copy" {
+	if ui.ExitCode(err) != ui.ExitFailed || err.Error() != "data: no permission; run as the user that owns the store, or on a copy" {
 		t.Errorf("got %v", err)
 	}
 }

@@ -95,7 +95,7 @@ func TestVerify_ContinuesAfterError(t *testing.T) {
 		if ui.ExitCode(err) != want {
 			t.Errorf("exit code %d, want %d", ui.ExitCode(err), want)
 		}
-		const permission = ": no permission; run as the user that Kafka runs as, or on a copy\n"
+		const permission = ": no permission; run as the user that owns the store, or on a copy\n"
 		wantErrors := "oncelog: " + dir + "/log-start-offset-checkpoint" + permission +
 			"oncelog: " + dir + "/hang-0/00000000000000000000.index: input/output error\n" +
 			"oncelog: " + dir + "/orders-0/00000000000000000073.log" + permission +

@@ -131,7 +131,7 @@ var cleanerProperties = []Description{
 	{"log.cleaner.enable", "boolean", "true", "Compact topics in the background.", ""},
 	{"log.cleaner.threads", "integer", "1", "Number of partitions that are compacted at the same time.", ""},
 	{"log.cleaner.dedupe.buffer.size", "integer", "134217728", "Memory for the key map. A partition with more keys than fit is compacted in several rounds." + shrinks, ""},
-	{"log.cleaner.io.max.bytes.per.second", "number", "", "Limit on the bytes that the cleaner reads and writes.", "Without a limit, oncelog's cleaner slows down while appends are being flushed."},
+	{"log.cleaner.io.max.bytes.per.second", "number", "", "Limit on the bytes that the cleaner reads and writes.", "Without a limit, oncelog's cleaner slows down while appends are being flushed, unless it falls behind them."},
 	{"log.cleaner.backoff.ms", "integer", "15000", "Time between two checks for partitions to compact.", ""},
 }
 

@@ -39,7 +39,7 @@ func Unreadable(path string, err error) error {
 	case errors.Is(err, fs.ErrNotExist):
 		e.advice = "no such file or directory; check the path"
 	case errors.Is(err, fs.ErrPermission):
-		e.advice = "no permission; run as the user that Kafka runs as, or on a copy"
+		e.advice = "no permission; run as the user that owns the store, or on a copy"
 	default:
 		e.advice = cause.Error()
 	}
