@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -24,7 +25,7 @@ import (
 //
 // It takes these steps:
 //  1. Record the refused partitions if the clean-shutdown marker is valid. Then remove the marker, sync the
-//     directory, and record new leader epochs.
+//     directory, mark the manifest of a successor, and record new leader epochs.
 //  2. Rewrite and sync the journal's runs that are not proven.
 //  3. Recover all logs in parallel. The reserve is held while they write derived files.
 //  4. Record the refused partitions and the recovery points. Write the manifest if there are new topics, or if
@@ -149,16 +150,38 @@ func (s *startup) markArrival() error {
 	return c.commit(c.manifest.WithProperties(mark))
 }
 
-// markSuccessor makes a successor of a backup or a detached node that a release up to 0.12.0 has written. Only the table
-// of leader epochs shows such a copy, so markSuccessor runs before beginEpochs replaces that table.
+// markSuccessor applies Manifest.Succeeding to the successors that have no manifest from it:
+//
+//   - a backup or a detached node that a release up to 0.12.0 has written. Only its table of leader epochs shows that
+//     it is a copy, so markSuccessor runs before beginEpochs replaces that table.
+//   - a store whose manifest is missing, and was rebuilt from the directories of its partitions.
 func (s *startup) markSuccessor() error {
 	c := s.c
-	if !c.epochs.isOfCopy || c.manifest.MustSkipIDs() || c.manifest.IsMember() {
+	if c.manifest.MustSkipIDs() || c.manifest.IsMember() {
+		return nil
+	}
+	isRebuilt, err := s.lacksManifest()
+	if err != nil {
+		return err
+	}
+	if !isRebuilt && !c.epochs.isOfCopy {
 		return nil
 	}
 	s.manifest = s.manifest.Succeeding()
-	s.changed = true
-	return c.commit(c.manifest.Succeeding())
+	return c.commit(s.manifest)
+}
+
+// lacksManifest reports whether the directory has partitions of a store, but not its manifest.
+func (s *startup) lacksManifest() (bool, error) {
+	c := s.c
+	if !c.found.Own || len(s.members) == 0 || len(c.manifest.Topics) > 0 {
+		return false, nil
+	}
+	_, err := c.fs.Stat(filepath.Join(c.dir, datadir.ManifestFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return true, nil
+	}
+	return false, err
 }
 
 // beginEpochs gives the loaded logs their leader epochs, and new ones where offsets may be given

@@ -37,7 +37,7 @@ package datadir
 //	                               partitions, only the name is kept.
 //	properties                     Named texts, stored by SetProperty, the store or the broker.
 //	producer_ids                   first is the lowest id allocated here. end is durably raised by 1,000 before an
-//	                               id of the next block is used.
+//	                               id of the next block is used. A copy skips ids; see successor.go.
 //	memory                         Present while journal or tail is in use. durability is the store's mode, and
 //	                               store is the id in the headers of both files.
 //	checksum                       xxHash64 of all bytes before its line, as 16 hexadecimal digits. It is always the

@@ -10,6 +10,7 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/store/grouprecord"
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -90,14 +91,9 @@ func TestSuccessor_FencesOnce(t *testing.T) {
 // TestSuccessor_NewProducerIDs: neither the original nor two copies of the files of one backup assign the same ids.
 func TestSuccessor_NewProducerIDs(t *testing.T) {
 	for name, before := range map[string]func(m *powered){
-		"no ids reserved": func(*powered) {},
-		"ids reserved":    func(m *powered) { must(m.Transactions().NewProducerID(m.t.Context())) },
-		"a high id in a log": func(m *powered) {
-			var b batch.Builder
-			b.Reset(nil, batch.BuilderOptions{Producer: batch.Producer{ID: 1 << 55}})
-			b.Add(1, nil, []byte("v"))
-			must(m.Append(m.t.Context(), partitionA, must(b.Finish()), oncelog.AppendOptions{}))
-		},
+		"no ids reserved":    func(*powered) {},
+		"ids reserved":       func(m *powered) { must(m.Transactions().NewProducerID(m.t.Context())) },
+		"a high id in a log": func(m *powered) { m.appendAs(1 << 55) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			eachBackup(t, func(t *testing.T, m *powered, backUp func() *oncelog.MemFS) {
@@ -115,6 +111,48 @@ func TestSuccessor_NewProducerIDs(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestSuccessor_RebuiltManifest: a store that has lost its manifest assigns no id of a producer that has sent nothing
+// yet. Its ids are above those with which a new manifest begins.
+func TestSuccessor_RebuiltManifest(t *testing.T) {
+	const path = "data/" + datadir.ManifestFile
+	for name, lose := range map[string]func(mem *oncelog.MemFS){
+		"missing": func(mem *oncelog.MemFS) { check(mem.Remove(path)) },
+		"repaired": func(mem *oncelog.MemFS) {
+			check(vfs.Replace(mem, path, []byte("damaged")))
+			must(oncelog.Repair(t.Context(), "data", oncelog.RepairOptions{FS: mem, Apply: true}))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newPowered(t, oncelog.Options{})
+			m.appendAs(1 << 55)
+			m.begin(m.producer(0), "v")
+			before := describe(t, m.Store, "id")
+			quiet := must(m.Transactions().NewProducerID(t.Context())).ID
+			m.join("g", "a")
+			m = m.on(m.mem.KillClone()) // Its Close leaves the transaction ongoing.
+			check(m.Close(t.Context()))
+			lose(m.mem)
+
+			m = m.on(m.mem)
+			if id := must(m.Transactions().NewProducerID(t.Context())).ID; id < quiet+1_000_000 {
+				t.Errorf("the producer id %d follows %d", id, quiet)
+			}
+			if err := m.commitAs(before); err == nil {
+				t.Error("the old producer has committed")
+			}
+			m.wantMembers("g", 0)
+		})
+	}
+}
+
+// appendAs appends a batch with a producer id that the store has not assigned.
+func (m *powered) appendAs(id int64) {
+	var b batch.Builder
+	b.Reset(nil, batch.BuilderOptions{Producer: batch.Producer{ID: id}})
+	b.Add(1, nil, []byte("chosen"))
+	must(m.Append(m.t.Context(), partitionA, must(b.Finish()), oncelog.AppendOptions{}))
 }
 
 // TestSuccessor_KeepsPrepared: the database decides a prepared transaction in a backup, also after a restart, unless
