@@ -5,6 +5,10 @@ producers, transactions and committed offsets. oncelog and Apache Kafka can open
 the copy. DIR is only read, and may be in use. If a broker has several
 directories (log.dirs), copy each of them.
 
+At its first start, the copy aborts the ongoing transactions that are not
+prepared, fences their producers, and removes the members of consumer groups.
+It assigns none of the producer ids that DIR or another copy assigns.
+
 On the same file system, the copy shares finished segments with DIR, as clones
 on btrfs and XFS and as hard links elsewhere. Later changes in DIR do not affect
 the copy, but disk damage affects both, so keep a backup on another disk too.

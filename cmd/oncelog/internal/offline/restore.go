@@ -146,7 +146,7 @@ func (r *restore) restore(ctx context.Context, b bucket.Bucket, dir string) erro
 	if slices.ContainsFunc(findings, func(f oncelog.RestoreFinding) bool { return f.Kind == points.Beyond }) {
 		ui.Note(r.Stderr, "the restored store lacks the records beyond the point. They belong to the original, %s, so keep that store in the bucket if you need them", p.Store)
 	}
-	ui.Note(r.Stderr, "start the broker on %s with --tier %s, and then restart all producers", dir, r.address())
+	ui.Note(r.Stderr, "start the broker on %s with --tier %s, and then restart the producers that report errors", dir, r.address())
 	ui.Note(r.Stderr, "the restored store has the id %s. If this is a rehearsal, stop that store afterwards, and run: oncelog restore --forget %[1]s --apply %s",
 		p.NewStore, r.address())
 	return nil
