@@ -154,7 +154,8 @@ func (g *Groups) reportGaps(ctx context.Context, err error) {
 // findGaps notes the gaps that reach from the offset of a group to a new log start.
 func (g *Groups) findGaps(ctx context.Context, starts map[TopicPartition]int64) error {
 	behind := map[TopicPartition][]int64{}
-	err := g.offsets.EachPosition(ctx, func(at offsets.Position) {
+	partitions := slices.SortedFunc(maps.Keys(starts), TopicPartition.Compare)
+	err := g.offsets.EachPosition(ctx, partitions, func(at offsets.Position) {
 		mayBeOwn := !at.WasJoined || g.isOwn(at) // The program may yet open a reader for the group.
 		if mayBeOwn && at.Offset < starts[at.Partition] {
 			behind[at.Partition] = append(behind[at.Partition], g.afterGap(at.Partition, at.Offset))
@@ -239,7 +240,10 @@ func (g *Groups) leaveGaps(ctx context.Context) error {
 	if !g.gaps.isDue.Swap(false) {
 		return nil
 	}
-	isDone, err := g.offsets.Advance(ctx, func(at offsets.Position) int64 {
+	g.gaps.mu.Lock()
+	partitions := slices.SortedFunc(maps.Keys(g.gaps.byPartition), TopicPartition.Compare)
+	g.gaps.mu.Unlock()
+	isDone, err := g.offsets.Advance(ctx, partitions, func(at offsets.Position) int64 {
 		if end := g.afterGap(at.Partition, at.Offset); end > at.Offset && g.isOwn(at) {
 			return end
 		}

@@ -73,6 +73,8 @@ type topicEntries struct {
 	group   *groupState
 	name    string
 	entries []*entry // by partition
+	// The groups of one topic form a list, which begins in table.byTopic.
+	previous, next *topicEntries
 }
 
 // find returns the index of a partition in entries, as slices.BinarySearch does.

@@ -26,7 +26,7 @@ const (
 	oneFile      = "One file has the recovery points of all partitions."
 	searchByTime = "A search by time reads up to 1 MiB from the position that the index gives, and never more."
 	erasure      = "The erasure that follows overwrites what the journal has had since the last one."
-	groupGaps    = "A deletion looks at the offset of each group, and reads from the highest one to the first committed record."
+	groupGaps    = "A deletion looks at the offset of each group of its topic, and reads from the highest one to the first committed record."
 	sealing      = "The last segment is sealed first, which writes its indexes and the state of its producers."
 	upkeep       = "Maintenance looks at all partitions every few seconds."
 	tableEnds    = "The check for conflicts looks at the end of each partition of the table."

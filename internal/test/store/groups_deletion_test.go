@@ -55,6 +55,21 @@ func TestDeletion_MovesGroupsThatMissNothing(t *testing.T) {
 	}
 }
 
+func TestDeletion_AfterOtherGroupsWereDeleted(t *testing.T) {
+	s := newRestartable(t, 1, oncelog.Options{})
+	transaction(t, s.Store, 0, 1, "commit", "apples")
+	for _, group := range []string{"first", "a", "middle", "b", "last"} {
+		commitAt(t, s.Store, group, 1)
+	}
+	for _, group := range []string{"middle", "first", "last"} {
+		check(s.Groups().Delete(t.Context(), group))
+	}
+	deleteAll(t, s.Store)
+	if a, b := offsetOfGroup(t, s.Store, "a"), offsetOfGroup(t, s.Store, "b"); a != 2 || b != 2 {
+		t.Errorf("the groups are at %d and %d, want 2", a, b)
+	}
+}
+
 func TestDeletion_MissedRecordIsAnError(t *testing.T) {
 	s := newRestartable(t, 1, oncelog.Options{})
 	transaction(t, s.Store, 0, 1, "commit", "apples")
