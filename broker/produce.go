@@ -120,6 +120,7 @@ func (c *call) appendAll(req *kmsg.ProduceRequest) *appended {
 	list := c.submissions(req, a, room[:0])
 	o := oncelog.AppendOptions{NoWait: true, Verify: req.Version < produceEnlists, Budget: &c.memory}
 	o.DecompressedMax = c.decompressedMax()
+	owner.Inside(&o).AsKafka()
 	if req.TransactionID != nil {
 		o.TransactionalID = *req.TransactionID
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/topic"
@@ -19,18 +20,31 @@ import (
 //
 // If a partition does not exist or is elsewhere, none is added, and the error is an
 // *UnknownPartitionsError. If a partition is unavailable, the error is ErrUnavailable, which wraps the
-// partition's own error. The other errors are ErrInvalidRequest, ErrInvalidIDMapping,
-// ErrProducerFenced, ErrConcurrent, ErrTooManyPartitions and ErrClosed.
+// partition's own error. The transaction log cannot be added, and gets ErrInvalidRequest. The other errors are
+// ErrInvalidIDMapping, ErrProducerFenced, ErrConcurrent, ErrTooManyPartitions and ErrClosed.
 func (c *Coordinator) AddPartitions(ctx context.Context, id string, p batch.Producer, partitions []log.TopicPartition) error {
-	return c.add(ctx, id, p, partitions, false)
+	return c.add(ctx, id, p, partitions, version1)
 }
+
+// protocol says how a producer adds partitions.
+type protocol uint8
+
+const (
+	version1 protocol = iota
+	version2
+	// version2Only is version2 for a producer that may count on a new epoch, by beginning its sequences at 0.
+	version2Only
+)
 
 // Enlist is AddPartitions for version 2 of Kafka's transaction protocol, in which a producer writes
 // without adding partitions first, and its epoch rises with every transaction. Store.Append calls
 // Enlist for a transaction's first batch in each partition. Without a store, call it between
 // [log.Log.Guard] and [log.Log.Append], if the guard is needed.
+//
+// Enlist also returns ErrInvalidRequest if the producer's last transaction has ended without EndOptions.TV2. Its
+// epoch has stayed the same then, so a log would take its new batches for retries. InitProducerID gives it a new one.
 func (c *Coordinator) Enlist(ctx context.Context, id string, p batch.Producer, partitions []log.TopicPartition) error {
-	return c.add(ctx, id, p, partitions, true)
+	return c.add(ctx, id, p, partitions, version2Only)
 }
 
 // AddOffsets allows a transaction to commit offsets for a group. It adds the partition of
@@ -43,7 +57,7 @@ func (c *Coordinator) AddOffsets(ctx context.Context, id string, p batch.Produce
 			return fmt.Errorf("%w: create the offsets topic: %w", ErrUnavailable, err)
 		}
 	}
-	return c.add(ctx, id, p, []log.TopicPartition{tp}, false)
+	return c.add(ctx, id, p, []log.TopicPartition{tp}, version1)
 }
 
 // OffsetsPartition returns the partition of __consumer_offsets that stores the committed offsets of a group.
@@ -51,13 +65,22 @@ func (c *Coordinator) OffsetsPartition(group string) log.TopicPartition {
 	return log.TopicPartition{Topic: topic.ConsumerOffsets, Index: int32(PartitionOf(group, c.p.OffsetsPartitions()))}
 }
 
-// Enlist is Coordinator.Enlist for partitions whose logs the caller has. w is called after a timeout, unless it is nil.
+// Enlist is Coordinator.Enlist for partitions whose logs the caller has. Like Kafka, it accepts a producer whose last
+// transaction has ended without a new epoch. w is called after a timeout, unless it is nil.
 func (h *handle) Enlist(ctx context.Context, p batch.Producer, partitions []log.TopicPartition, logs []*log.Log, w watcher) error {
-	return h.add(ctx, p, &partitionList{partitions, logs}, true, w)
+	return h.add(ctx, p, &partitionList{partitions, logs}, version2, w)
+}
+
+// EnlistAtZero is Enlist for a batch with the sequence 0. It refuses such a producer.
+func (h *handle) EnlistAtZero(ctx context.Context, p batch.Producer, partitions []log.TopicPartition, logs []*log.Log) error {
+	return h.add(ctx, p, &partitionList{partitions, logs}, version2Only, nil)
 }
 
 // add adds partitions that must still be looked up.
-func (c *Coordinator) add(ctx context.Context, id string, p batch.Producer, partitions []log.TopicPartition, tv2 bool) error {
+func (c *Coordinator) add(ctx context.Context, id string, p batch.Producer, partitions []log.TopicPartition, version protocol) error {
+	if slices.ContainsFunc(partitions, isTransactionLog) {
+		return fmt.Errorf("%w: only the coordinator writes to %s", ErrInvalidRequest, topic.TransactionState)
+	}
 	list := newPartitionList()
 	defer list.release()
 	list.names = append(list.names, partitions...)
@@ -65,11 +88,13 @@ func (c *Coordinator) add(ctx context.Context, id string, p batch.Producer, part
 		list.logs = append(list.logs, nil)
 	}
 	h := c.resolve(id)
-	return h.add(ctx, p, list, tv2, nil)
+	return h.add(ctx, p, list, version, nil)
 }
 
+func isTransactionLog(tp log.TopicPartition) bool { return tp.Topic == topic.TransactionState }
+
 // add adds partitions to the transaction. It replaces the logs in the list that are nil or stale.
-func (h *handle) add(ctx context.Context, p batch.Producer, list *partitionList, tv2 bool, w watcher) error {
+func (h *handle) add(ctx context.Context, p batch.Producer, list *partitionList, version protocol, w watcher) error {
 	c := h.c
 	if err := h.usable(ctx); err != nil {
 		return err
@@ -84,7 +109,7 @@ func (h *handle) add(ctx context.Context, p batch.Producer, list *partitionList,
 		another = false
 		_, err = h.change(ctx, &d, func(s subject) error {
 			another = s.pending == Ongoing
-			if err := d.decideAdd(s, p, list.names, tv2, c.now(), memory); err != nil || !d.log {
+			if err := d.decideAdd(s, p, list.names, version, c.now(), memory); err != nil || !d.log {
 				return err
 			}
 			if w != nil || s.State != Ongoing {

@@ -78,6 +78,9 @@ func newLiveAt(t testing.TB, o Options, level log.Durability) *bed {
 // wire sets the options of the coordinator: the bed receives its events and, unless it is
 // live, controls its clock.
 func (b *bed) wire() {
+	if b.o.Torn == nil { // The logs use DurabilityOS, but lose records only if a test says so.
+		b.o.Torn = func(topic.Partition) bool { return false }
+	}
 	if b.o.Now = time.Now; !b.live {
 		b.o.Manual = true
 		b.o.Now = func() time.Time {
@@ -241,7 +244,7 @@ func (b *bed) init(id string) batch.Producer {
 }
 
 // send appends a batch of n records to a transaction, and calls the coordinator for the
-// first batch as a store does.
+// first batch as the broker does.
 func (b *bed) send(id string, p batch.Producer, tp topic.Partition, sequence int32, n int) error {
 	l, err := b.Partition(tp)
 	if err != nil {
@@ -249,7 +252,7 @@ func (b *bed) send(id string, p batch.Producer, tp topic.Partition, sequence int
 	}
 	g, needed, err := l.Guard(p, sequence, true)
 	if err == nil && needed && g != 0 { // the log refuses the batch without a guard
-		err = b.c.Enlist(ctx, id, p, []topic.Partition{tp})
+		err = b.c.add(ctx, id, p, []topic.Partition{tp}, version2)
 	}
 	if err != nil {
 		return err

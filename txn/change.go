@@ -107,6 +107,11 @@ func (h *handle) logInOrder(ctx context.Context, l *log.Log, d *decision) (posit
 		}
 	}
 	data.assertBeforeDecision(d)
+	if d.prepares || d.target.State == PrepareCommit {
+		if err := h.c.checkRecords(&d.found, d.target.Producer.ID); err != nil {
+			return position{}, err
+		}
+	}
 	return h.write(ctx, l, &d.target, &d.found, d.durable)
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/oncelog/oncelog/batch"
@@ -19,14 +20,16 @@ type completion struct {
 	handle // has the entry that was claimed
 	t      Transaction
 	log    *log.Log // log that has the decision
+	end    int64    // the offset after the decision
 	// These two share their memory with the entry, so they must not be modified.
 	all  partitionList
-	left partitionList // partitions that have no marker yet
+	left partitionList // all partitions before an attempt, and afterwards those that have no marker
 	ends []position    // log positions of the published records
 	now  int64         // the time of the markers and the completion
 	// again is set if an earlier attempt, in this process or the last one, may have
 	// written some of the markers.
 	again   bool
+	missing int         // the number of partitions that had no marker after the last attempt
 	durable bool        // see entry.durable
 	marker  batch.Batch // the batch that most partitions get
 }
@@ -55,13 +58,12 @@ func (h *handle) claim(again bool) *completion {
 	k.handle = *h
 	k.t = e.t
 	k.log = h.c.states[h.n].log.Load()
-	k.again = again
+	k.end = e.at + 1
+	k.again = again || e.left != nil
 	k.durable = e.durable
 	k.all = e.partitions()
-	k.left = k.all
-	if e.left != nil {
-		k.left = partitionList{names: *e.left}
-	}
+	k.left = k.all // A log that was opened again may have lost the marker of an earlier attempt.
+	k.missing = len(e.unmarked())
 	return k
 }
 
@@ -186,7 +188,8 @@ func (c *Coordinator) markAsFound(k *completion, tp topic.Partition, l *log.Log,
 			}
 			return position{}, nil
 		case k.again && info.Producer.Epoch == m.Producer.Epoch && (info.TxnFirst < 0 || tv2):
-			return position{}, nil // the ongoing transaction there is the next one
+			// The marker is somewhere below the log end, and an ongoing transaction there is the next one.
+			return position{l, l.Frontiers().LogEnd}, nil
 		case info.TxnFirst >= 0:
 			m.Commit = k.t.commits(tp, info)
 		}
@@ -205,6 +208,9 @@ func (c *Coordinator) markAsFound(k *completion, tp topic.Partition, l *log.Log,
 // releases the claim if that succeeds.
 func (c *Coordinator) logCompletion(ctx context.Context, k *completion) bool {
 	if c.orderPartitions(ctx, k.n, &k.all, k.durable) != nil {
+		return false
+	}
+	if slices.ContainsFunc(k.ends, position.mayBeLost) {
 		return false
 	}
 	target := decideComplete(&k.t, k.now)

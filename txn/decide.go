@@ -89,10 +89,8 @@ func decideInit(s subject, expected batch.Producer, timeoutMs int32, now int64) 
 	return d, nil
 }
 
-// decideAdd decides on adding partitions to a transaction. tv2 is set for a producer
-// whose epoch rises with every transaction. memory receives the new list of all
-// partitions.
-func (d *decision) decideAdd(s subject, p batch.Producer, list []topic.Partition, tv2 bool, now int64, memory *partitionList) error {
+// decideAdd decides on adding partitions to a transaction. memory receives the new list of all partitions.
+func (d *decision) decideAdd(s subject, p batch.Producer, list []topic.Partition, version protocol, now int64, memory *partitionList) error {
 	switch {
 	case s.Transaction == nil:
 		return unknown()
@@ -108,6 +106,10 @@ func (d *decision) decideAdd(s subject, p batch.Producer, list []topic.Partition
 	if s.inDoubt() {
 		return s.refuse("nothing can be added to it")
 	}
+	if version == version2Only && s.hasEndedInEpoch() {
+		return fmt.Errorf("%w: the last transaction has ended without a new epoch, so the batches of this one could count as its retries: "+
+			"set EndOptions.TV2 for a producer that uses Enlist or appends without Verify, and initialize this one again", ErrInvalidRequest)
+	}
 	if s.State == Ongoing && s.hasAll(list) {
 		d.target = *s.Transaction
 		return nil
@@ -122,10 +124,19 @@ func (d *decision) decideAdd(s subject, p batch.Producer, list []topic.Partition
 	}
 	memory.names = t.union(memory.names, list)
 	t.Partitions = memory.names
-	if t.ClientVersion = 0; tv2 {
+	t.ClientVersion = 0
+	if version != version1 {
 		t.ClientVersion = 2
 	}
 	return nil
+}
+
+// hasEndedInEpoch reports whether the last transaction has ended as in version 1, which leaves the epoch as it is. End
+// cannot refuse that for a transaction of version 2, because Flink's sink commits in this way after a failure, and then
+// drops the producer. A record of version 0 does not say how its transaction has ended.
+func (s subject) hasEndedInEpoch() bool {
+	isComplete := s.State == CompleteCommit || s.State == CompleteAbort
+	return isComplete && s.ClientVersion != 2 && !s.V0
 }
 
 // decideVerify returns an error unless the partitions are part of the transaction.

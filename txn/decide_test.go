@@ -404,7 +404,11 @@ func TestBreaks(t *testing.T) {
 }
 
 func decideAdd(s subject, p batch.Producer, list []topic.Partition, tv2 bool, now int64, memory *partitionList) (d decision, err error) {
-	err = d.decideAdd(s, p, list, tv2, now, memory)
+	version := version1
+	if tv2 {
+		version = version2
+	}
+	err = d.decideAdd(s, p, list, version, now, memory)
 	return d, err
 }
 

@@ -28,6 +28,10 @@
 //
 // With version 1, the producer calls [Coordinator.AddPartitions] and [Coordinator.AwaitAdded] before it writes to a
 // partition. [Coordinator.Verify] replaces Enlist, tv2 and TV2 are false, and the identity stays the same.
+// If a transaction of version 2 ends without TV2, Enlist refuses the next one until step 1 is repeated.
+//
+// After an I/O error, open that log again and return the new one from Participants.Partition. The coordinator keeps
+// running. It writes lost markers again, and refuses the commit of a transaction that has lost records.
 //
 // A transaction that was ongoing when the process ended is still ongoing after Open, and holds back readers. Step 1
 // aborts it, and so does [Coordinator.Abort]. [Coordinator.List] finds such transactions.

@@ -44,9 +44,9 @@ type EndOptions struct {
 // With TV2, the error for the commit of a transaction that was aborted is both ErrProducerFenced and ErrInvalidState.
 //
 // End returns ErrDiverged if a prepared transaction has lost records, and ErrNotInTransaction for a
-// commit after WriteMarkers has aborted a part of the transaction. The other errors are
-// ErrInvalidIDMapping, ErrProducerFenced, ErrInvalidState, ErrPrepared, ErrConcurrent,
-// ErrInvalidRequest, ErrUnavailable and ErrClosed.
+// commit after WriteMarkers has aborted a part of the transaction, or a log that was opened again has
+// lost one. The other errors are ErrInvalidIDMapping, ErrProducerFenced, ErrInvalidState, ErrPrepared,
+// ErrConcurrent, ErrInvalidRequest, ErrUnavailable and ErrClosed.
 func (c *Coordinator) End(ctx context.Context, id string, p batch.Producer, o EndOptions) (batch.Producer, error) {
 	h := c.resolve(id)
 	return h.End(ctx, p, o)
@@ -147,7 +147,7 @@ func (h *handle) finish(ctx context.Context, at position, o EndOptions, rest *[]
 	c, id := h.c, h.id
 	k := h.claim(false)
 	if k == nil { // the log was read again meanwhile, and another goroutine completes the transaction
-		return c.settled(ctx, id, o)
+		return c.settled(ctx, id, at, o)
 	}
 	defer k.release()
 	done, busy := c.complete(ctx, k, c.o.Manual)
@@ -158,7 +158,7 @@ func (h *handle) finish(ctx context.Context, at position, o EndOptions, rest *[]
 	case o.Async:
 		return unsure(c.wait(ctx, []position{at}, o.Durability))
 	case !done:
-		return c.settled(ctx, id, o)
+		return c.settled(ctx, id, at, o)
 	}
 	// Open can write the completion again, so that is not worth a flush of its own.
 	if last := len(k.ends) - 1; !slices.ContainsFunc(k.ends[:last], func(p position) bool { return owner.Inside(p.log).Ordered() }) {
@@ -172,12 +172,18 @@ func (h *handle) finish(ctx context.Context, at position, o EndOptions, rest *[]
 	return unsure(c.wait(ctx, k.ends, o.Durability))
 }
 
-// settled waits for a decided transaction that another goroutine completes.
-func (c *Coordinator) settled(ctx context.Context, id string, o EndOptions) error {
+// settled waits for a decided transaction that another goroutine completes. at is the end of its decision.
+func (c *Coordinator) settled(ctx context.Context, id string, at position, o EndOptions) error {
+	if err := c.wait(ctx, []position{at}, o.Durability); err != nil {
+		return unsure(err)
+	}
 	if !o.Async {
 		if err := owner.Inside(c).Settle(ctx, id); err != nil {
 			return unsure(err)
 		}
+	}
+	if at.mayBeLost() { // The id also settles if the log was opened again, and lacks the decision.
+		return unsure(errDecisionLost)
 	}
 	return c.waitState(ctx, id, o.Durability)
 }

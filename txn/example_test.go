@@ -57,14 +57,16 @@ func ExampleOpen() {
 	// invoices-0 6 figs
 }
 
-// sell sends one batch to each partition, as a client would. Sequences begin at 0 in each epoch and partition.
+// sell sends one batch to each partition, as a client would. A batch's sequence is the number of records that the
+// producer has sent to the partition in this epoch. A log takes a batch with an earlier sequence for a retry.
 func sell(ctx context.Context, b *broker, producer batch.Producer, fruit string) {
 	var builder batch.Builder
-	builder.Reset(nil, batch.BuilderOptions{Producer: producer, BaseSequence: 0, Transactional: true})
+	builder.Reset(nil, batch.BuilderOptions{Producer: producer, BaseSequence: b.sold[producer], Transactional: true})
 	builder.Add(time.Now().UnixMilli(), nil, []byte(fruit))
 	records := must(builder.Finish())
 	must(b.produce(ctx, "shop", orders, records))
 	must(b.produce(ctx, "shop", invoices, records))
+	b.sold[producer]++
 }
 
 // printCommitted prints the records of a log, without markers and without ongoing or aborted transactions.
@@ -97,11 +99,12 @@ type broker struct {
 	logs        map[log.TopicPartition]*log.Log
 	ids         *log.Log // Each offset of this log is a reserved producer id.
 	coordinator *txn.Coordinator
+	sold        map[batch.Producer]int32 // Only sell uses this count, which a real client keeps itself.
 }
 
 // openBroker opens all logs first, because the coordinator recovers their transactions.
 func openBroker(ctx context.Context, disk oncelog.FS) *broker {
-	b := &broker{logs: map[log.TopicPartition]*log.Log{}}
+	b := &broker{logs: map[log.TopicPartition]*log.Log{}, sold: map[batch.Producer]int32{}}
 	for _, tp := range []log.TopicPartition{orders, invoices, state} {
 		b.logs[tp] = must(log.Open(tp.String(), log.Options{FS: disk}))
 	}

@@ -148,6 +148,7 @@ func (c *Coordinator) install(found *table) {
 		c.shards[i].installSummaries(found.summaries[i])
 	}
 	for id, r := range found.records {
+		memory := c.findLogs(&r.Transaction)
 		s := c.shard(id)
 		s.mu.Lock()
 		e := s.entries[id]
@@ -155,7 +156,7 @@ func (c *Coordinator) install(found *table) {
 			e = &entry{id: id, pending: pendingNone}
 			s.add(e)
 		}
-		e.memory = nil // another goroutine may still use the list
+		e.memory = memory // The old list is not released, because another goroutine may still use it.
 		r.due = c.dueOf(&r.Transaction)
 		e.apply(&r.Transaction, r.at)
 		e.durable = true
@@ -195,6 +196,11 @@ func (c *Coordinator) readAgain(ctx context.Context, n int) (bool, error) {
 		return false, err
 	}
 	another, unread := p.log.Load() != l, p.unread.Load()
+	if another && p.log.Load() != nil && c.store == nil && c.o.Torn(p.Partition) { // A store calls reopened instead.
+		c.voidGuards()
+		p.unread.Store(true)
+		unread = true
+	}
 	if another {
 		p.unsure.Store(true)
 		if err := c.load(ctx, n); err != nil {

@@ -43,9 +43,8 @@ type Options struct {
 	ReadOnly bool
 	// Torn reports whether a partition may have lost records that were only in the page cache when the power
 	// failed. Open aborts the ongoing transactions in such partitions. If the partition belongs to the
-	// transaction log, its ids get new producer ids, which fences their producers. If Torn is nil, no partition
-	// has lost records. After a crash, return true for each log with log.DurabilityOS, unless you know that the
-	// machine kept running.
+	// transaction log, its ids get new producer ids, which fences their producers. By default, Torn reports every
+	// log with log.DurabilityOS. Set it if you know more, for example that the machine has kept running.
 	Torn func(log.TopicPartition) bool
 	// Whole is called by Open when those aborts and new producer ids are durable, unless it is nil. Torn need
 	// not report the same partitions at the next Open.
@@ -89,7 +88,7 @@ type optionsAccess = owner.Access[optionsInside]
 
 func (in optionsInside) Host() *hostOptions { return &in.Of.host }
 
-func (o Options) withDefaults() Options {
+func (o Options) withDefaults(p Participants) Options {
 	if o.TimeoutMax == 0 {
 		o.TimeoutMax = 15 * time.Minute
 	}
@@ -107,7 +106,10 @@ func (o Options) withDefaults() Options {
 		o.StateRecords = statetopic.RecordsDefault
 	}
 	if o.Torn == nil {
-		o.Torn = func(log.TopicPartition) bool { return false }
+		o.Torn = func(tp log.TopicPartition) bool {
+			l, err := p.Partition(tp)
+			return err == nil && l.Config().Durability == log.DurabilityOS
+		}
 	}
 	if o.Whole == nil {
 		o.Whole = func() {}
@@ -130,8 +132,8 @@ func (o Options) withDefaults() Options {
 // All partitions of a transaction are logs in this process, and a log must belong to one coordinator only.
 //
 // The transaction log is the topic __transaction_state, with partitions from 0 on. One is enough. Open each with
-// log.Open and the zero log.Config, because retention would delete the coordinator's state. The coordinator prunes
-// them itself. Only AddOffsets and OffsetsPartition need __consumer_offsets, so other programs can leave it out.
+// log.Open and the zero log.Config. The coordinator prunes them itself. Only AddOffsets and OffsetsPartition need
+// __consumer_offsets, so other programs can leave it out.
 type Participants interface {
 	// Partition returns the open log of a partition. It returns ErrPartitionGone if the topic was deleted or
 	// never created, and ErrPartitionElsewhere if the partition exists but is not here. The coordinator treats

@@ -48,7 +48,13 @@ func (c *Coordinator) orderDecision(ctx context.Context, k *completion) error {
 			return err
 		}
 	}
-	return c.barrier(ctx, k.n, noPartitions, &k.left)
+	if err := c.barrier(ctx, k.n, noPartitions, &k.left); err != nil {
+		return err
+	}
+	if (position{k.log, k.end}).mayBeLost() {
+		return errDecisionLost
+	}
+	return nil
 }
 
 // exceedsBarrier reports whether an end needs more than Participants.Barrier, which does not

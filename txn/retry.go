@@ -101,9 +101,8 @@ func (c *Coordinator) retry(ctx context.Context, id string, loop bool) (progress
 	if k == nil {
 		return true // it is complete, or another goroutine completes it
 	}
-	before := len(k.left.names)
 	done, busy := c.complete(ctx, k, c.o.Manual)
-	progress = done || len(k.left.names) < before
+	progress = done || len(k.left.names) < k.missing
 	k.release()
 	switch {
 	case done:
