@@ -22,6 +22,8 @@ func (h *history) act() {
 		h.actWhileFull()
 	case len(h.services) > 0 && h.chance(0.4):
 		h.actTwoPhase()
+	case failsSyncs(h.seed) && h.chance(0.1):
+		h.commitWithFailedSync(c)
 	case h.isCompacted(compactedTopic) && h.chance(0.08):
 		h.untilDead(h.compact)
 	case n < 3:

@@ -21,7 +21,8 @@
 // survive the death of the store, as those of a broker do, and continue with what was
 // acknowledged as durable; others start again. The last life ends cleanly, and no transaction
 // may be left. In one history of five, a life may also end with a commit in which the journal
-// fails, after which the program deletes a topic and tries to reopen partitions.
+// fails, after which the program deletes a topic and tries to reopen partitions. In another one of
+// five, the sync of one log fails in some commits and loses its records, and the program reopens that log.
 //
 // # What is checked
 //
@@ -65,7 +66,7 @@
 //
 // # What is left out
 //
-// Disks have no other failures than crashes, a lack of space and that failed journal. Topics with
+// Disks have no other failures than crashes, a lack of space and those failed syncs. Topics with
 // transactions are not deleted. Groups have no members. Epochs are not used up.
 //
 // # How the model is tested

@@ -25,6 +25,7 @@ type Counts struct {
 	LevelChanges, ReadOnly, Torn                       int64 // of topics and the store; openings; commits of which a part is left
 	Removed                                            int64 // records, by the cleaner
 	FailedJournals                                     int64 // commits in which a sync of the journal was to fail
+	FailedSyncs                                        int64 // of one log during a commit
 	TwoPhase                                           TwoPhaseCounts
 }
 
@@ -47,6 +48,7 @@ func (c *Counts) add(d Counts) {
 	c.Torn += d.Torn
 	c.Removed += d.Removed
 	c.FailedJournals += d.FailedJournals
+	c.FailedSyncs += d.FailedSyncs
 	c.TwoPhase.add(d.TwoPhase)
 }
 

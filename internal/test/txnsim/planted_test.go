@@ -23,7 +23,7 @@ var cleaning = []plant.Bug{plant.AbortedSupersedes, plant.MarkerBeforeData, plan
 // TestPlanted checks that the model finds each seeded bug, and that the same history passes
 // without it.
 func TestPlanted(t *testing.T) {
-	bugs := slices.Concat(plant.Transactional, cleaning, plant.TwoPhase, []plant.Bug{plant.FailedJournalReplayed})
+	bugs := slices.Concat(plant.Transactional, cleaning, plant.TwoPhase, plant.Reopening, []plant.Bug{plant.FailedJournalReplayed})
 	runner.FindBugs(t, bugs, func(_ *testing.T, bug plant.Bug) rig.Search {
 		seeds := rand.New(rand.NewPCG(3, 5))
 		return rig.Search{Histories: plantedHistories, Harm: harms[bug], Seed: func() uint64 {
@@ -32,6 +32,9 @@ func TestPlanted(t *testing.T) {
 				seed -= seed % twoPhaseOneIn
 			}
 			for bug == plant.FailedJournalReplayed && !failsJournal(seed) {
+				seed++
+			}
+			for slices.Contains(plant.Reopening, bug) && !failsSyncs(seed) {
 				seed++
 			}
 			return seed
