@@ -18,15 +18,28 @@ import (
 	"github.com/oncelog/oncelog/log/bucket"
 )
 
+// processExpiryWindow is how long before their expiry the credentials of a credential_process are renewed, so that they
+// do not expire on the way to the server. The SDK would use them to the end.
+//
+// All other sources keep the SDK's own window. That is long enough to repeat a renewal that has failed, which the SDK
+// does only after a minute or more, and any window that is configured replaces it.
+const processExpiryWindow = time.Minute
+
 // loadConfig reads the SDK's configuration. Its HTTP client, which is for credentials, has a timeout: the SDK
 // never cancels a request for credentials, and all later requests wait for it.
 func loadConfig(ctx context.Context) (aws.Config, error) {
 	client := awshttp.NewBuildableClient().WithTimeout(stallMax)
-	c, err := config.LoadDefaultConfig(ctx, config.WithLogger(logging.Nop{}), config.WithHTTPClient(client),
+	options := []func(*config.LoadOptions) error{
+		config.WithLogger(logging.Nop{}),
+		config.WithHTTPClient(client),
 		config.WithEndpointCredentialOptions(func(o *endpointcreds.Options) { o.HTTPClient = client }),
-		config.WithCredentialsCacheOptions(func(o *aws.CredentialsCacheOptions) {
-			o.ExpiryWindow = max(o.ExpiryWindow, time.Minute) // so that they do not expire on the way
-		}))
+	}
+	c, err := config.LoadDefaultConfig(ctx, options...)
+	if err == nil && aws.IsCredentialsProvider(c.Credentials, (*processcreds.Provider)(nil)) {
+		// The source is known only after loading, and its window can be set only while loading.
+		window := config.WithCredentialsCacheOptions(func(o *aws.CredentialsCacheOptions) { o.ExpiryWindow = processExpiryWindow })
+		c, err = config.LoadDefaultConfig(ctx, append(options, window)...)
+	}
 	if err != nil {
 		return c, fmt.Errorf("read the AWS configuration: %w", err)
 	}

@@ -122,24 +122,54 @@ func TestKeys_ReplacedFile(t *testing.T) {
 	must(t, probe(t, b))
 }
 
-// TestKeys_RenewedBeforeExpiry has a server on loopback in the place of a container's source of credentials.
+// temporaryKeys returns credentials in the formats of a container's source and of a credential_process.
+func temporaryKeys(lifetime time.Duration) []byte {
+	return fmt.Appendf(nil, `{"Version": 1, "AccessKeyId": %q, "SecretAccessKey": %q, "Token": "t", "Expiration": %q}`,
+		s3test.AccessKey, s3test.SecretKey, time.Now().Add(lifetime).Format(time.RFC3339))
+}
+
+// TestKeys_RenewedBeforeExpiry has a server on loopback in the place of a container's source of credentials. The SDK
+// waits for up to 90 seconds after a renewal has failed, so the first attempt must come while more time is left.
 func TestKeys_RenewedBeforeExpiry(t *testing.T) {
-	withoutKeys(t)
-	var issued atomic.Int64
-	t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		lifetime := time.Hour
-		if issued.Add(1) == 1 {
-			lifetime = 30 * time.Second
-		}
-		fmt.Fprintf(w, `{"AccessKeyId": %q, "SecretAccessKey": %q, "Token": "t", "Expiration": %q}`,
-			s3test.AccessKey, s3test.SecretKey, time.Now().Add(lifetime).Format(time.RFC3339))
-	})))
-	b := open(t, serve(t, &s3test.Model{}), "")
-	for range 4 {
-		must(t, probe(t, b))
+	for name, renew := range map[string]http.HandlerFunc{
+		"the renewal succeeds": func(w http.ResponseWriter, _ *http.Request) { w.Write(temporaryKeys(time.Hour)) },
+		"the renewal fails":    func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "no credentials") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withoutKeys(t)
+			var requests atomic.Int64
+			t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if requests.Add(1) == 1 {
+					w.Write(temporaryKeys(4 * time.Minute))
+					return
+				}
+				renew(w, r)
+			})))
+			b := open(t, serve(t, &s3test.Model{}), "")
+			for range 4 {
+				must(t, probe(t, b))
+			}
+			if n := requests.Load(); n != 2 {
+				t.Errorf("credentials were requested %d times, want 2", n)
+			}
+		})
 	}
-	if n := issued.Load(); n != 2 {
-		t.Errorf("credentials were issued %d times, want 2", n)
+}
+
+func TestKeys_ProcessRenewedBeforeExpiry(t *testing.T) {
+	withoutKeys(t)
+	output, file := filepath.Join(t.TempDir(), "output"), filepath.Join(t.TempDir(), "config")
+	must(t, os.WriteFile(file, []byte("[default]\ncredential_process = cat "+output+"\n"), 0o600))
+	t.Setenv("AWS_CONFIG_FILE", file)
+	must(t, os.WriteFile(output, temporaryKeys(30*time.Second), 0o600))
+	b := open(t, serve(t, &s3test.Model{}), "")
+	must(t, probe(t, b))
+
+	must(t, os.WriteFile(output, temporaryKeys(time.Hour), 0o600))
+	keys, err := b.keys.Retrieve(t.Context())
+	must(t, err)
+	if left := time.Until(keys.Expires); left < time.Minute {
+		t.Errorf("credentials are used that expire in %v", left)
 	}
 }
 
