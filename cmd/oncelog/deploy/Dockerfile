@@ -1,3 +1,5 @@
+# The image needs Docker 28 or later, which keeps other machines away from a port on 127.0.0.1.
+#
 # docker build --pull -t oncelog -f cmd/oncelog/deploy/Dockerfile .
 # docker run -p 127.0.0.1:9092:9092 -v oncelog:/data oncelog --advertise localhost
 #

@@ -1,4 +1,4 @@
-# Three nodes, for development:
+# Three nodes, for development. They need Docker 28 or later:
 #
 #   docker compose -f cmd/oncelog/deploy/compose-cluster.yaml up
 #

@@ -1,4 +1,4 @@
-# One broker, for development:
+# One broker, for development. It needs Docker 28 or later:
 #
 #   docker compose -f cmd/oncelog/deploy/compose.yaml up
 #

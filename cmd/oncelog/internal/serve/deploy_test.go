@@ -60,6 +60,10 @@ func TestDeploy_OnlyThisMachine(t *testing.T) {
 		if len(ports) == 0 {
 			t.Errorf("%s has no port", file)
 		}
+		usesDocker := strings.Contains(withoutPassword, "docker ")
+		if usesDocker && !strings.Contains(withoutPassword, "Docker 28 or later") {
+			t.Errorf("%s allows versions of Docker that open such ports to the local network", file)
+		}
 		for _, port := range ports {
 			if !strings.HasPrefix(port[1], "127.0.0.1:") {
 				t.Errorf("%s opens %s", file, port[1])
