@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# "make cluster-upgrade": cluster-upgrade.sh TAGS builds this checkout and the releases 0.3.0 to 0.11.0, and
+# "make cluster-upgrade": cluster-upgrade.sh TAGS builds this checkout and the releases 0.3.0 to 0.12.0, and
 # upgrades three nodes of each under writes. See TestUpgrade in internal/test/clusterchaos.
 # It also gives release 0.3.0 prepared transactions; see internal/test/releases.
 #
@@ -10,7 +10,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 go=${GO:-go}
 declare -A commits=([0.3.0]=c8f778cd [0.4.0]=75402b53 [0.5.0]=cd569590 [0.6.0]=b48a34e8 [0.7.0]=2b98c87e [0.8.0]=95ff4b85
-	[0.9.0]=5cb8d95a [0.10.0]=f0af0750 [0.11.0]=3d242ebc)
+	[0.9.0]=5cb8d95a [0.10.0]=f0af0750 [0.11.0]=3d242ebc [0.12.0]=0c183f00)
 declare -A built=([0.3.0]=${OLD:-} [0.4.0]=${PREVIOUS:-} [0.5.0]=${LAST:-} [0.6.0]=${LATEST:-})
 "$go" build -tags "$1" -o bin/oncelog ./cmd/oncelog
 for version in ${RELEASES:-$(printf '%s\n' "${!commits[@]}" | sort -rV)}; do
