@@ -178,19 +178,19 @@ func skippedBefore(spans []Span, i int) int64 {
 func ago(spans []Span, age time.Duration) int64 {
 	left := age.Milliseconds()
 	gapMax := left / gapShare
-	// A clock that was set back shows the same time twice. Records written after the
-	// change must not count as written before it. Nothing is older than by the wall
-	// clock.
-	least := spans[len(spans)-1].To - left
+	// A clock that was set back shows the same time twice, so a timestamp may be from any span, and must be old by each of
+	// them. That includes a timestamp from before the start of a span, because records are stamped before they are appended.
+	least := int64(math.MaxInt64)
 	for i := len(spans) - 1; ; i-- {
 		s := spans[i]
+		least = min(least, s.To-left)
 		if i == 0 || left <= s.To-s.From {
-			return min(least, s.To-left)
+			return least
 		}
-		least, left = min(least, s.From-1), left-(s.To-s.From)
+		left -= s.To - s.From
 		gap := min(skippedBefore(spans, i), gapMax)
 		if left <= gap {
-			return min(least, s.From-left)
+			return least
 		}
 		left -= gap
 	}

@@ -211,3 +211,23 @@ func TestCutoff_TinyAgeAfterSetBack(t *testing.T) {
 		t.Errorf("the cutoff is %d, want that of the age 0, %d", got, want)
 	}
 }
+
+// A producer stamps a record before it sends it, which may be before the store has started with the wrong clock.
+func TestCutoff_StampedBeforeBootWithoutTime(t *testing.T) {
+	for _, behind := range []time.Duration{2 * day, 8 * day, 400 * day} {
+		m := newMachine(t, day)
+		m.boot(-behind)
+		stamp := m.clock.Now() - (5 * time.Second).Milliseconds()
+		m.getTime()
+		for hours := range 23 {
+			m.live(hour)
+			if cutoff := m.clock.Cutoff(day); cutoff.IsOld(stamp) {
+				t.Fatalf("%v behind, the timestamp is old after %d hours: %+v", behind, hours+1, cutoff)
+			}
+		}
+		m.live(2 * hour)
+		if !m.clock.Cutoff(day).IsOld(stamp) {
+			t.Errorf("%v behind, the timestamp is not old after 25 hours", behind)
+		}
+	}
+}

@@ -53,3 +53,13 @@ func TestHistories_OpaqueFileWithOldError(t *testing.T) {
 		t.Fatal(v.What)
 	}
 }
+
+// In these histories, the clock goes back by eight days, a segment gets only records that were stamped before that start,
+// and the clock then goes forward by 400 days.
+func TestHistories_StampedBeforeWrongClock(t *testing.T) {
+	for _, seed := range []uint64{13110461572799996567, 15010529926394044704} {
+		if v := runner.Replay(seed); v != nil {
+			t.Error(v)
+		}
+	}
+}
