@@ -58,6 +58,9 @@ package catalog
 // only such a slot has contradicted is left to the readers from the second startup on, and so is a lost first segment
 // that only such a slot has shown.
 //
+// Recovery does not sync a refused partition, so with os durability a power loss can still take the records above its
+// recovery point. With fsync durability, the rescue file has those records, or else loader.keepShown makes them durable.
+//
 // The reverse does not hold: a partition that was accepted can be refused later, because a startup after a crash reads
 // more of its log.
 //

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/leaderepoch"
+	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/log"
 )
@@ -88,6 +90,25 @@ func (c *Catalog) recoverRefused(m datadir.StoredPartition, l *log.Log, recover 
 func (c *Catalog) forgetRefused(m datadir.StoredPartition) error {
 	c.found.Refused.ForgetPartition(m)
 	return c.found.Refused.Write(c.fs, c.dir)
+}
+
+// keepShown makes the records durable that readers get from a damaged partition with fsync durability, so that a power
+// loss cannot take them back. That is needed only without a journal. The records above the recovery point may then
+// include some whose sync has failed or never began, and nothing tells those from the acknowledged ones.
+//
+// A failure is only reported, because the partition is refused anyway, and its records may be all that is left to save.
+func (ld loader) keepShown(m datadir.StoredPartition, around *log.Log) {
+	if around == nil || ld.c.member != nil || around.Config().Durability != log.DurabilityFsync {
+		return
+	}
+	d := ld.dir()
+	stop := d.Stop(m)
+	if stop.Clean || stop.Journaled || stop.NoPoints { // Without the points, the damage itself would be written again.
+		return
+	}
+	if err := owner.Inside(around).RewriteTail(); err != nil {
+		ld.c.event(Event{Kind: storage.EventMaintenanceFailed, Partition: m.Partition, Err: err})
+	}
 }
 
 // keep durably records a partition that a running store could not open again.

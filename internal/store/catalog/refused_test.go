@@ -27,15 +27,18 @@ func (j judged) Backup(ctx context.Context, dir string) error {
 // sameVerdict checks that opening the directory again gives the same verdict and the same records.
 func sameVerdict(t testing.TB, mem *vfs.Mem, seed uint64) {
 	t.Helper()
-	d := verdict.Directory{Mem: mem, Dir: dataDir, Open: func(v verdict.Options) (verdict.Store, error) {
+	if err := asDirectory(mem).Stable(seed); err != nil {
+		t.Error(err)
+	}
+}
+
+func asDirectory(mem *vfs.Mem) verdict.Directory {
+	return verdict.Directory{Mem: mem, Dir: dataDir, Open: func(v verdict.Options) (verdict.Store, error) {
 		o := on(v.FS)
 		o.Dir, o.ReadOnly, o.Direct, o.Durability, o.Manual = v.Dir, v.ReadOnly, v.Direct, v.Durability, true
 		c, err := Open(o)
 		return judged{c}, err
 	}}
-	if err := d.Stable(seed); err != nil {
-		t.Error(err)
-	}
 }
 
 // A partition fails while the store is open, and Reopen finds that an acknowledged large batch is gone. The
@@ -91,4 +94,47 @@ func TestOpen_RefusalCannotBeRecorded(t *testing.T) {
 		t.Fatalf("Open returns %v, want the error of the write", err)
 	}
 	same(t, mem, before)
+}
+
+// A sync fails and loses its pages, the process is killed, and an earlier segment is lost. The damaged partition then shows
+// records that only the page cache has.
+func TestOpen_RefusedPartitionAfterFailedSync(t *testing.T) {
+	for _, level := range []log.Durability{log.DurabilityFsync, log.DurabilityOS} {
+		t.Run(level.String(), func(t *testing.T) {
+			mem := newMem(t)
+			fsys := faultfs.New(mem, faultfs.Plan{})
+			o := on(fsys)
+			o.Manual, o.Direct = true, true
+			c, tp := mustOpen(t, o), at("a", 0)
+			mustCreate(t, c, "a", TopicConfig{Durability: level})
+			mustAppend(t, c, tp, "first")
+			l := mustLog(t, c, "a", 0)
+			if err := l.Roll(); err != nil {
+				t.Fatal(err)
+			}
+			mustAppend(t, c, tp, "second")
+			if err := c.Checkpoint(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			mustAppend(t, c, tp, "third")
+			if err := errors.Join(l.Roll(), c.Sync(t.Context())); err != nil {
+				t.Fatal(err)
+			}
+			fsys.SetPlan(faultfs.Plan{Faults: []faultfs.Fault{{Kinds: []faultfs.Kind{faultfs.Sync}, Effect: faultfs.Lose, Forever: true}}})
+			_, err := appendTo(c, tp, record("unsynced"))
+			if errors.Join(err, c.Sync(t.Context())) == nil {
+				t.Fatal("no sync has failed")
+			}
+			killed := mem.KillClone()
+			removeIn(t, killed, segmentOf(t, killed, "a-0", 1))
+			o.Log.FS = killed.KillClone()
+			if l, err := mustOpen(t, o).Partition(tp); !errors.Is(err, log.ErrCorrupt) || l.Frontiers().LogEnd != 4 {
+				t.Fatalf("the partition returns %v, want damage and all four offsets", err)
+			}
+
+			if err := asDirectory(killed).StableAfter(0, verdict.CleanStop, verdict.PowerLoss); err != nil {
+				t.Error(err)
+			}
+		})
+	}
 }

@@ -87,6 +87,7 @@ func (c *Catalog) reopenLocked(ctx context.Context, tp topic.Partition) error {
 	m, ld := c.manifest.StoredPartition(tp), loader{c: c, recovery: recovery}
 	l, err := ld.reload(ctx, m, visible)
 	around, err := ld.readAround(m, err)
+	ld.keepShown(m, around)
 	checked := ld.uploaded().check(&partition{Partition: tp, log: l, err: err, around: around})
 	l, around, err = checked.log, checked.around, checked.err
 	c.space.mu.Lock() // until the partition is known to serve: otherwise it might be written to the rescue file again

@@ -68,7 +68,11 @@ func (s *startup) recover() error {
 	if err := c.reserve.serve(); err != nil {
 		return err
 	}
-	loader{c: c, recovery: s.recovery}.uploaded().checkAll()
+	ld := loader{c: c, recovery: s.recovery}
+	for _, m := range s.members {
+		ld.keepShown(m, c.partitionMap.find(m.Partition).around)
+	}
+	ld.uploaded().checkAll()
 	if err := s.recordRecovered(); err != nil {
 		return err
 	}

@@ -63,3 +63,11 @@ func TestHistories_StampedBeforeWrongClock(t *testing.T) {
 		}
 	}
 }
+
+// In this history, a sync of a partition with os durability loses its pages, and the process is killed. If an earlier
+// segment is then lost, the refused partition shows records that a power loss takes.
+func TestHistories_RefusedAfterFailedSync(t *testing.T) {
+	if v := runner.Replay(17807364179775913183); v != nil {
+		t.Fatal(v.What)
+	}
+}

@@ -102,6 +102,9 @@ type run struct {
 	Directory
 	rng   *rand.Rand
 	first map[topic.Partition]outcome // nil before the first startup
+	last  map[topic.Partition]outcome // of the latest startup
+
+	lostPower bool // since the latest startup
 
 	// These are of the time before the first startup.
 	hadOldSlots bool
@@ -165,11 +168,24 @@ func (r *run) compare(s Store, partitions []topic.Partition) error {
 			was.refusal = now[tp].refusal
 			r.first[tp] = was
 		}
+		if known && r.mayLoseTail(tp, now[tp]) {
+			was = now[tp]
+			r.first[tp] = was
+		}
 		if known && !was.equal(now[tp]) {
 			return fmt.Errorf("the verdict on %s has changed:\nfirst: %v\nnow:   %v", tp, was, now[tp])
 		}
 	}
+	r.last, r.lostPower = now, false
 	return nil
+}
+
+// mayLoseTail reports whether a power loss has only taken records that os durability does not protect. Sync skips a
+// refused partition, so it may have records above its recovery point whose sync has failed before the first startup.
+func (r *run) mayLoseTail(tp topic.Partition, now outcome) bool {
+	was := r.last[tp]
+	wasUnprotected := was.refusal != nil && was.durability == log.DurabilityOS
+	return r.lostPower && wasUnprotected && now.end >= r.points.Get(tp).RecoveryPoint && now.isPrefixOf(was)
 }
 
 // mayChangeRefusal reports whether one startup may refuse a partition that another one accepts.
@@ -215,6 +231,7 @@ func (r *run) happen(e Event, s Store, partitions []topic.Partition) (goOn bool,
 	case PowerLoss:
 		err = s.Sync(ctx) // recovery at os durability leaves its syncs for later
 		r.Mem = r.Mem.CrashClone(vfs.CrashOptions{})
+		r.lostPower = true
 		return true, err
 	case Backup, ReadOnlyBackup:
 		return r.backUp(s)

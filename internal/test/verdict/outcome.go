@@ -20,11 +20,24 @@ type outcome struct {
 	batches    int
 	sum        uint32  // of all bytes that can be read
 	errors     []int64 // the offsets at which a read fails
+
+	durability log.Durability
+	sums       []uint32 // sum after each batch
 }
 
 func (o outcome) equal(p outcome) bool {
 	return (o.refusal == nil) == (p.refusal == nil) && errors.Is(o.refusal, log.ErrCorrupt) == errors.Is(p.refusal, log.ErrCorrupt) &&
 		o.start == p.start && o.end == p.end && o.batches == p.batches && o.sum == p.sum && slices.Equal(o.errors, p.errors)
+}
+
+// isPrefixOf reports whether o is p without some of its last batches.
+func (o outcome) isPrefixOf(p outcome) bool {
+	if o.start != p.start || o.end >= p.end || o.batches > p.batches {
+		return false
+	}
+	failing := slices.DeleteFunc(slices.Clone(p.errors), func(at int64) bool { return at >= o.end })
+	isSameRefusal := errors.Is(o.refusal, log.ErrCorrupt) == errors.Is(p.refusal, log.ErrCorrupt)
+	return isSameRefusal && slices.Equal(o.sums, p.sums[:o.batches]) && slices.Equal(o.errors, failing)
 }
 
 func (o outcome) String() string {
@@ -37,6 +50,7 @@ func observe(s Store, tp topic.Partition) (o outcome) {
 	if o.refusal = err; l == nil {
 		return o
 	}
+	o.durability = l.Config().Durability
 	o.start, o.end = l.Frontiers().LogStart, l.Frontiers().LogEnd
 	for at := o.start; at < o.end; {
 		next, err := o.read(l, at)
@@ -64,6 +78,7 @@ func (o *outcome) read(l *log.Log, from int64) (next int64, err error) {
 	defer f.Close()
 	for b := range f.Batches() {
 		o.batches, o.sum = o.batches+1, crc32.Update(o.sum, crc32.IEEETable, b)
+		o.sums = append(o.sums, o.sum)
 	}
 	return f.NextOffset(), nil
 }
