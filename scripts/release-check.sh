@@ -41,7 +41,7 @@ read_suites() {
 clear_settings() {
 	local settings
 	mapfile -t settings < <(sed -n 's/^\([A-Z_]*\) ?=.*/\1/p' Makefile scripts/*.mk | grep -vxE 'GO|DIR|KILLDIR|DIFFPORT')
-	unset "${settings[@]}" MAKEFLAGS MAKELEVEL AFTER_QUICK WITHOUT RUN TESTS INSTALL KAFKA OLD
+	unset "${settings[@]}" MAKEFLAGS MAKELEVEL WITHOUT RUN TESTS INSTALL KAFKA OLD
 	export TRIMPATH= # The suites then share the build of .ci/run.
 }
 

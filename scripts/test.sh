@@ -9,8 +9,11 @@
 #   race     "make race" uses the race detector, and repeats the write path with 64 processors. It passes
 #            RACEFLAGS to go test.
 #
-# JOBS is how many packages are compiled or tested at once, and WITHOUT has folders to leave out. With AFTER_QUICK=1, the
-# mode sampled does not repeat what the mode quick has run. The exit status is 1 if a test fails.
+# JOBS is how many packages are compiled or tested at once, and WITHOUT has folders to leave out. The exit status is 1 if a
+# test fails.
+#
+# All modes but quick run each package whole, including its quick tests. Selecting only the slow ones would lose tests,
+# because a script, a helper or a library can look at the flag -short too.
 set -euo pipefail
 
 cd "$(dirname "$0")/.."
@@ -23,7 +26,6 @@ shift 2
 jobs=${JOBS:-$(($(nproc) + 2))}
 without=${WITHOUT:-}
 flags=(-vet=off -timeout 30m)
-slow_call='[.]Slow[(]|testing[.]Short'
 
 # Fewer collections save a quarter of the compiler's time. Without the limit, the heap of the simulator
 # in internal/test/sim would then grow until the machine has no memory left.
@@ -82,17 +84,6 @@ start() {
 failed=0
 run() { "$go" test "${flags[@]}" -tags "$tags" -p "$jobs" "$@" || failed=1; }
 
-# slow_tests FOLDER: prints the tests of a package that -short skips or shortens. It fails if it cannot name them all,
-# because a function that is no test looks at that flag.
-slow_tests() {
-	awk -v slow="$slow_call" '
-		/^(func|var|type|const) / { name = $2; sub(/\(.*/, "", name) }
-		$0 !~ slow || name ~ /^Benchmark/ { next }
-		name !~ /^Test/ || name == "TestMain" { exit 1 }
-		{ print name }
-	' "$1"/*_test.go
-}
-
 # These packages have most of their tests in another folder.
 [[ -z $(selected .) ]] || packages+=$'\n'./internal/test/store
 [[ -z $(selected ./internal/partition/cleaner ./internal/fsck ./internal/tier/points) ]] || packages+=$'\n'./internal/test/upkeep
@@ -106,34 +97,13 @@ mapfile -t folders < <(selected ./broker ./cmd/oncelog ./internal/store/catalog 
 echo "Compiling and testing. The first time, the first result takes some minutes."
 
 if [[ $mode == quick ]]; then
-	# Only packages with slow tests get -short, so that "make test-ci" finds the results of the others in Go's cache.
-	short=() whole=()
-	for folder in "${folders[@]}"; do
-		if grep -qE "$slow_call" "$folder"/*_test.go; then short+=("$folder"); else whole+=("$folder"); fi
-	done
-	run -short "${short[@]}"
-	run "${whole[@]}"
+	run -short "${folders[@]}"
 	((failed == 0)) || echo "Some tests have failed."
 	echo 'These were the quick tests. "make test-ci" runs all.'
 	exit "$failed"
 fi
 
-if [[ $mode == sampled && $* == ./... && ${AFTER_QUICK:-} == 1 ]]; then
-	# Packages without slow tests are in Go's cache.
-	partly=() whole=() names=
-	for folder in "${folders[@]}"; do
-		if is_quick "$folder" && slow=$(slow_tests "$folder") && [[ -n $slow ]]; then
-			partly+=("$folder")
-			names+=${slow//$'\n'/|}\|
-		else
-			whole+=("$folder")
-		fi
-	done
-	run -run "^(${names%|})\$" "${partly[@]}"
-	run "${whole[@]}"
-else
-	run "${folders[@]}"
-fi
+run "${folders[@]}"
 if [[ $mode == race ]]; then
 	[[ $* != ./... ]] || set -- ./internal/partition/wal/journal ./log ./txn
 	run -cpu 64 -parallel 4 "$@"

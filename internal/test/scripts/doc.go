@@ -1,3 +1,3 @@
-// Package scripts tests the scripts that decide which suites run: scripts/release-check.sh and .ci/run. Small commands
-// stand in for the suites.
+// Package scripts tests the scripts that decide which suites run: scripts/release-check.sh, scripts/test.sh and .ci/run.
+// Small commands stand in for the suites.
 package scripts
