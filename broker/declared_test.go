@@ -4,9 +4,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/oncelog/oncelog"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/oncelog/oncelog"
 )
 
 // Each start declares a retention, and an operator may change it afterwards.

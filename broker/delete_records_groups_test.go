@@ -4,9 +4,10 @@ import (
 	"context"
 	"testing"
 
-	"github.com/oncelog/oncelog"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/oncelog/oncelog"
 )
 
 // Two groups are at a marker that is deleted. Kafka leaves the offset of its client, which has joined no group here.
