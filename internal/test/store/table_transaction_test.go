@@ -754,3 +754,43 @@ func TestTransact_ErrorAtEndOfContextIsChecked(t *testing.T) {
 		}
 	})
 }
+
+// With flushes of 10 ms, the 64 producers of Transact serve a queue of 3,000 requests in half a second.
+func TestTransact_HotKeyDelaysOnlyItsCallers(t *testing.T) {
+	sample.Slow(t)
+	const callers, calls = 3000, 4
+	disk := faultfs.New(oncelog.NewMemFS(), faultfs.Plan{Hook: func(op faultfs.Op) error {
+		if op.Kind == faultfs.Sync && strings.Contains(op.Name, "journal") {
+			time.Sleep(10 * time.Millisecond)
+		}
+		return nil
+	}})
+	withRows(t, oncelog.Options{FS: disk}, nil, func(t *testing.T, b tableBed, table *oncelog.Table) {
+		addOne := func(key string) {
+			wantIs(t, b.transact(t.Context(), table, func(tx rowTxn) error { return tx.add(key, 1) }), nil)
+		}
+		var requests sync.WaitGroup
+		for range callers {
+			requests.Go(func() {
+				for range calls {
+					addOne("hot")
+				}
+			})
+		}
+		running, end := context.WithCancel(t.Context())
+		go func() {
+			requests.Wait()
+			end()
+		}()
+		var longest time.Duration
+		for running.Err() == nil {
+			called := time.Now()
+			addOne("b")
+			longest = max(longest, time.Since(called))
+		}
+		if longest > 1500*time.Millisecond {
+			t.Errorf("a transaction on another key has waited %v", longest)
+		}
+		wantEntries(t, table, "hot", strconv.Itoa(callers*calls))
+	})
+}
