@@ -74,8 +74,9 @@ func Open(dir string, o Options) (*Node, error) {
 
 // Lead calls f each time this node becomes the leader. Store and context end with the term; f must
 // return then, and does not close the store. A leader may be replaced before it notices, so two
-// nodes can be in f for a moment. The former one can store nothing, but what it reads and its
-// refusals, such as oncelog.ErrFenced, may be outdated: call Confirm before acting on them outside the store.
+// nodes can be in f for a moment. The former one can store nothing, and its tables return
+// oncelog.ErrNotLeader. Its readers may lack the newest records, and its refusals, such as oncelog.ErrFenced,
+// may be outdated: call Confirm before acting on them outside the store.
 //
 // Lead returns what f returns, unless the term has ended; an error only after a majority has
 // confirmed the term. It also returns when ctx ends, with its error, and when the node stops, with Err.

@@ -12,6 +12,7 @@ package quorum
 
 import (
 	"context"
+	"time"
 	"errors"
 	"fmt"
 
@@ -56,6 +57,14 @@ const LevelQueues = 3
 // LevelWriteOnce is the feature level of a cluster from which a node's Raft log may refer to its segments. A program
 // that supports less cannot read that directory.
 const LevelWriteOnce = 4
+
+// A leader may answer reads for LeaseTime from the start of a successful Confirm. That call has begun before the election of
+// any later leader, which serves nothing until LeaseWait after its election. The difference allows for the rates of the
+// clocks. A longer lease would save more round trips, but would delay each change of leader.
+const (
+	LeaseTime = 50 * time.Millisecond
+	LeaseWait = LeaseTime + LeaseTime/10
+)
 
 // Quorum commits the entries of one term.
 type Quorum interface {
