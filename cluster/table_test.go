@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,8 +9,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/cluster"
+	"github.com/oncelog/oncelog/internal/partition/quorum"
 )
 
 // countOrders keeps the number of orders in a table.
@@ -115,5 +119,83 @@ func TestTable_LeaderAndFollowers(t *testing.T) {
 		if l := leader.Load(); term < 2 {
 			until(t, "the lead has moved", func() bool { return leader.Load() != l || nodes[l].Transfer(t.Context(), (l+1)%3) == nil })
 		}
+	}
+}
+
+// A leader without a majority may have been replaced, so it answers nothing from its rows once its lease has ended.
+func TestTable_LeaderWithoutMajority(t *testing.T) {
+	t.Parallel()
+	var isCut atomic.Bool
+	peers, listeners := freeAddresses(3)
+	var nodes []*cluster.Node
+	for i := range int32(3) {
+		nodes = append(nodes, open(t, cluster.Options{Node: i, Peers: peers, Listener: lossyListener{listeners[i], &isCut}}))
+	}
+	ask := func(store *oncelog.Store, table *oncelog.Table) {
+		ctx, key := t.Context(), []byte("seat")
+		transact := func(result error) error {
+			return store.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error {
+				_, err := tx.Get(ctx, table, key)
+				return cmp.Or(err, result)
+			})
+		}
+		calls := map[string]func() error{
+			"Get":                           func() error { _, err := table.Get(ctx, key); return err },
+			"Each":                          func() error { return table.Each(ctx, nil, func(_, _ []byte) error { return nil }) },
+			"a transaction that only reads": func() error { return transact(nil) },
+			"a function that fails":         func() error { return transact(errors.New("the seat is free")) },
+		}
+		check(transact(nil)) // The others then find a producer.
+		isCut.Store(true)
+		time.Sleep(2 * quorum.LeaseTime)
+		var callers sync.WaitGroup
+		for name, call := range calls {
+			callers.Go(func() {
+				if err := call(); !errors.Is(err, oncelog.ErrNotLeader) && !errors.Is(err, oncelog.ErrClosed) {
+					t.Errorf("%s has returned %v", name, err)
+				}
+			})
+		}
+		callers.Wait()
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	var roles sync.WaitGroup
+	for _, node := range nodes {
+		roles.Go(func() {
+			err := node.Lead(ctx, func(ctx context.Context, store *oncelog.Store) error {
+				err := store.EnsureTopic(ctx, "seats", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact})
+				if err != nil {
+					return err
+				}
+				defer stop()
+				table := must(store.OpenTable(ctx, "seats"))
+				defer table.Close()
+				ask(store, table)
+				return nil
+			})
+			if ctx.Err() == nil {
+				t.Errorf("Lead has returned %v", err)
+			}
+		})
+	}
+	roles.Wait()
+	isCut.Store(false)
+}
+
+func TestLead_BeginsAfterLeaseOfFormerLeader(t *testing.T) {
+	t.Parallel()
+	nodes := openShop(t)
+	next := (nodes[0].Status().Leader + 1) % 3
+	led := make(chan time.Time, 1)
+	go func() {
+		_ = nodes[next].Lead(t.Context(), func(context.Context, *oncelog.Store) error { // The test times out after an error.
+			led <- time.Now()
+			return nil
+		})
+	}()
+	began := time.Now()
+	until(t, "the lead has moved", func() bool { return nodes[next].Transfer(t.Context(), next) == nil })
+	if waited := (<-led).Sub(began); waited < quorum.LeaseTime {
+		t.Errorf("the next leader has begun after %v", waited)
 	}
 }

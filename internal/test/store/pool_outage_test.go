@@ -212,7 +212,7 @@ func TestRunPool_NoLogger(t *testing.T) {
 			return oncelog.GiveUp(errors.New("no price"))
 		}))
 	})
-	b.wantLogged("no price")
+	b.wantLogged("no price", "given up")
 }
 
 // TestRunPool_UnusableProducer: a producer that is closed or fenced costs no job an attempt, whether it is the
