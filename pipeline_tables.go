@@ -42,14 +42,17 @@ func (o *Output) Put(table string, key, value []byte) error {
 	to.sentTurn = to.turn
 	v, err := to.view(table)
 	if err == nil {
-		err = v.Put(key, value)
+		err = to.txn.lookups.Put(v, key, value)
 	}
 	return to.refuseFor(table, err)
 }
 
 // Each is Table.Each for one of PipelineOptions.Tables. It sees the worker's earlier calls of Put, and f may use the Output.
-// The rows that f gets count as read, as with Get, also towards the limit of Txn.Put. But rows that others add meanwhile
-// cause no conflict.
+// It is like a Get of each row that f gets, also towards the limit of Txn.Put. So it does not read the keys that are absent.
+//
+// A Tick that changes one of the listed rows is a sweep, and reads only the rows that it gets or puts. So other writers may
+// change the rest meanwhile. If the pipeline changes the table and has several workers, Each in Tick ends the call with
+// ErrInvalidOptions, because it would list the rows of workers that have not caught up.
 //
 // Each stops at the first error of f, and returns that. Its other errors are those of Get, with the same effect.
 func (o *Output) Each(table string, prefix []byte, f func(key, value []byte) error) error {
@@ -82,6 +85,7 @@ type outletTables struct {
 
 	values     []byte // has the results of Get for one handler
 	valuesTurn uint32 // of that handler
+	hasRead    bool   // any handler has called Get
 }
 
 // valuesBytes is the size of the memory for the results of Get. A handler that needs more gets a new piece.
@@ -108,6 +112,7 @@ func (o *outlet) view(name string) (*table.View, error) {
 	if t == nil {
 		return nil, errNoTable
 	}
+	o.producer.tables.Call = o.turn
 	return o.producer.tables.View(t), nil
 }
 
@@ -134,7 +139,10 @@ func (o *outlet) get(name string, key []byte) ([]byte, error) {
 		return nil, o.refuseFor(name, err)
 	}
 	t := &o.tables
-	if t.valuesTurn != o.turn {
+	if t.hasRead && t.valuesTurn == o.turn {
+		v.NoteSeveralReads()
+	} else {
+		t.hasRead = true
 		t.valuesTurn = o.turn
 		t.values = t.values[:0]
 	}
@@ -210,6 +218,7 @@ func (w *pipelineWorker) prepareTables() error {
 	w.txn.isRepeated = w.mayReplay()
 	w.txn.claims = &r.claims
 	w.txn.usesTables.Store(true)
+	w.out.producer.tables.Begin(w.working, r.claims.AreHeld())
 	return w.takeTurn()
 }
 
@@ -269,7 +278,7 @@ func (w *pipelineWorker) runWithReplays() error {
 		lost := w.replays.txn.conflict.Load()
 		if !w.mayReplay() {
 			return fmt.Errorf("%w; a pipeline with Load, Flush or Tick handles no record twice, so call RunPipeline again, "+
-				"or let each key have one writer; Output.Each uses the rows of all workers", lost)
+				"or let each key have one writer; if any recent value will do, read it with Table.Get", lost)
 		}
 		if err := w.replay(lost); err != nil {
 			return cmp.Or(w.stopped(), err)
@@ -333,7 +342,7 @@ func (w *pipelineWorker) judgeReplays(lost *table.Conflict) {
 		w.replayWarning.Do(func() {
 			w.store.warnings().Warn("a pipeline handles most records twice, or makes its workers take turns, because others change the same keys; "+
 				"the result is right, but it is faster if each key has one writer, as in an input that is partitioned by those keys; "+
-				"keep the keys of other producers in a table that the pipeline only reads", "group", w.o.Group, "error", lost)
+				"if any recent value will do, as for a price, read it with Table.Get", "group", w.o.Group, "error", lost)
 		})
 	}
 	r.kept = 0

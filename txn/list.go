@@ -239,6 +239,15 @@ func (in inside) AbortAll(ctx context.Context, ids *regexp.Regexp) (aborted int,
 	return len(decisions), errors.Join(failures, c.wait(ctx, decisions, log.DurabilityDefault))
 }
 
+// IsPrepared reports whether the transaction of an id is prepared and not decided.
+func (in inside) IsPrepared(id string) bool {
+	s := in.Of.shard(id)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	e := s.entries[id]
+	return e != nil && e.t.inDoubt()
+}
+
 // IsCommitting reports whether the commit of an id is decided and not yet complete. If so, it also returns the error with
 // which the id's partition of the transaction log has failed, or nil.
 func (in inside) IsCommitting(id string) (bool, error) {

@@ -61,6 +61,9 @@ func (t *Table) awaitMarker(ctx context.Context, w writer, d Digest) error {
 	return t.awaitRun(ctx, w, d, t.registry.o.Producers.IsCommitting)
 }
 
+// always makes awaitRun wait for any producer.
+func always(int64) (bool, error) { return true, nil }
+
 // awaitRun waits until a run no longer holds a key, but only while isWorthIt returns true for its producer. Most runs end
 // with one of the next appends. For a longer one it pauses, so that the other appends do not wake all who wait.
 func (t *Table) awaitRun(ctx context.Context, w writer, d Digest, isWorthIt func(int64) (bool, error)) error {

@@ -10,13 +10,16 @@
 //
 // # Transactions
 //
-// Three parts work together, each in a file of its own:
+// These parts work together, each in a file of its own:
 //
 //   - The tail has the records of ongoing transactions and of commits that are not flushed. Lookups ask it as well as the
 //     index. Followers and read-only stores have none, and read only what is stable.
 //   - The check compares what a transaction has read and put, its [Work], with the index and the tail. It runs before the
 //     append, so that most losers write nothing, and again afterwards, which decides.
 //   - [Claims] put the losers of a key in line, so that each wins in the end.
+//   - The joins of a topic decide which changes are a conflict for a pipeline that only reads it. The rows that a Tick lists
+//     have a rule of their own.
+//   - [Lookups] make a key that Table.Get has returned count as read if the transaction then writes it.
 //
 // A transaction may read a commit that is not flushed, so that all changes of a hot key can share one flush. It waits for
 // that flush before it returns, unless the journal orders its own changes behind it.
@@ -42,5 +45,5 @@
 // Table.mu guards the index, the tail and the positions, and is never held during I/O. Lookups share it, so they do not wait
 // for each other while the table is current. Otherwise they all need the same new records, and the one that has Table.turn
 // reads them for the others. The wait for the turn ends with its context. A check takes the turns of all its tables, in the
-// order in which those were opened. Registry.mu is locked before Table.mu.
+// order in which those were opened. Registry.mu and Lookups.mu are locked before Table.mu.
 package table

@@ -10,7 +10,7 @@ func (v *View) assertVerdict(by Attempt, at stage, lost *row) {
 	all, isWhole := v.replay(replayMax)
 	for i := 0; i < len(v.rows) && isWhole && lost == nil; i++ {
 		r := &v.rows[i]
-		if why := r.violation(all.of(r.digest), by.Producer, at); why != "" && r.isChecked(at) {
+		if why := r.violation(all.of(r.digest), by.Producer, at); why != "" && v.isRowChecked(r, at) {
 			invariant.Check(false, "the key %q of table %q has passed the check, although %s", r.key(), v.table.name, why)
 		}
 	}

@@ -300,6 +300,12 @@ func TestTransact_ConflictInTable(t *testing.T) {
 		wantError(t, sell(true, refused), oncelog.ErrConflict)
 		wantError(t, sell(false, refused), refused)
 		check(t, sell(false, nil))
+		wantError(t, p.Transact(ctx, orderThen("pears", func(inner context.Context, _ *sql.Tx, events *oncelog.Txn) error {
+			left, err := stock.Get(inner, key)
+			check(t, err)
+			check(t, b.store.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error { return tx.Put(ctx, stock, key, left) }))
+			return events.Put(inner, stock, key, append(left, '-'))
+		})), oncelog.ErrConflict)
 		if value, err := stock.Get(ctx, key); string(value) != "+-" || err != nil {
 			t.Errorf("the table has %q and the error %v", value, err)
 		}

@@ -246,8 +246,8 @@ func TestRunPipeline_TransactInHandlerOnSameKey(t *testing.T) {
 	withRows(t, oncelog.Options{}, []string{"a"}, func(t *testing.T, b tableBed, table *oncelog.Table) {
 		wantMentions(t, b.runToEnd(withState, func(ctx context.Context, r *oncelog.Record, out *oncelog.Output) error {
 			return errors.Join(countValues(ctx, r, out), b.transact(ctx, table, func(tx rowTxn) error { return tx.add("a", 10) }))
-		}), "inside another transaction")
-		wantEntries(t, table, "a", "11")
+		}), "would repeat the transaction inside it")
+		wantEntries(t, table, "a", "1")
 	})
 }
 

@@ -299,7 +299,8 @@ func TestTransact_ClaimsDoNotBlockForEver(t *testing.T) {
 		err := b.transact(t.Context(), table, func(tx rowTxn) error {
 			return errors.Join(addOne(tx), b.transact(tx.ctx, table, addOne))
 		})
-		wantMentions(t, err, "inside another transaction")
+		wantMentions(t, err, "would repeat the transaction inside it")
+		check(b.transact(t.Context(), table, addOne))
 		wantEntries(t, table, "a", "2")
 
 		hangs := make(chan struct{})
@@ -592,26 +593,29 @@ func TestRunPipeline_Conflicts(t *testing.T) {
 	withLoad := withState
 	withLoad.Load = func(context.Context) error { return nil }
 	for name, c := range map[string]struct {
-		o         oncelog.PipelineOptions
-		isJoin    bool // The handler puts nothing in the table that it reads.
-		isChanged bool // by a Txn.Put
-		output    string
+		o      oncelog.PipelineOptions
+		isJoin bool // The handler puts nothing in the table that it reads.
+		isPut  bool // The key changes by a Txn.Put, and not by a producer's record.
+		output string
 	}{
-		"replay":              {o: withState, output: "5"},
-		"state in memory":     {o: withLoad},
-		"join":                {o: withLoad, isJoin: true, output: "1"},
-		"join with a Txn.Put": {o: withState, isJoin: true, isChanged: true, output: "5"},
+		"replay":               {o: withState, output: "5"},
+		"state in memory":      {o: withLoad},
+		"join":                 {o: withLoad, isJoin: true, output: "1"},
+		"join that may replay": {o: withState, isJoin: true, output: "1"},
+		"join with a Txn.Put":  {o: withState, isJoin: true, isPut: true, output: "5"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withRows(t, oncelog.Options{}, []string{"a"}, func(t *testing.T, b tableBed, table *oncelog.Table) {
 				check(b.CreateTopic(t.Context(), "own", stateConfig))
 				c.o.Tables = []string{"state", "own"}
-				if c.isChanged {
-					check(b.transact(t.Context(), table, func(tx rowTxn) error { return tx.add("b", 1) }))
-				}
+				b.putRows(table, "b", "2")
 				err := b.runToEnd(c.o, func(_ context.Context, r *oncelog.Record, out *oncelog.Output) error {
 					value := must(out.Get("state", r.Value))
-					if string(value) == "1" {
+					switch {
+					case string(value) != "1":
+					case c.isPut:
+						b.putRows(table, "a", "5")
+					default:
 						b.set("a", "5")
 					}
 					target := map[bool]string{false: "state", true: "own"}[c.isJoin]
@@ -759,8 +763,9 @@ func TestTransact_ErrorAtEndOfContextIsChecked(t *testing.T) {
 func TestTransact_HotKeyDelaysOnlyItsCallers(t *testing.T) {
 	sample.Slow(t)
 	const callers, calls = 3000, 4
+	var isSlow atomic.Bool
 	disk := faultfs.New(oncelog.NewMemFS(), faultfs.Plan{Hook: func(op faultfs.Op) error {
-		if op.Kind == faultfs.Sync && strings.Contains(op.Name, "journal") {
+		if isSlow.Load() && op.Kind == faultfs.Sync && strings.Contains(op.Name, "journal") {
 			time.Sleep(10 * time.Millisecond)
 		}
 		return nil
@@ -769,6 +774,10 @@ func TestTransact_HotKeyDelaysOnlyItsCallers(t *testing.T) {
 		addOne := func(key string) {
 			wantIs(t, b.transact(t.Context(), table, func(tx rowTxn) error { return tx.add(key, 1) }), nil)
 		}
+		addOne("b")
+		time.Sleep(time.Second) // A linger timer that waits for an append would stop the simulated clock.
+		isSlow.Store(true)
+		defer isSlow.Store(false)
 		var requests sync.WaitGroup
 		for range callers {
 			requests.Go(func() {

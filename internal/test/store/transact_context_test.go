@@ -128,7 +128,7 @@ func TestTransact_ProducerPassesContextOfCaller(t *testing.T) {
 	withPipelineBed(t, oncelog.Options{}, 1, nil, func(t *testing.T, b pipelineBed) {
 		p := must(b.Store.NewProducer(t.Context(), oncelog.ProducerOptions{TransactionalID: "own"}))
 		must(0, p.Transact(t.Context(), func(ctx context.Context, _ *oncelog.Txn) error {
-			if ctx != t.Context() {
+			if ctx.Done() != t.Context().Done() {
 				t.Errorf("the function has the context %v", ctx)
 			}
 			return nil
