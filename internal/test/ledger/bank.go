@@ -99,11 +99,11 @@ func (b *Bank) Close() {
 // Load is the size of a Run.
 type Load struct {
 	Callers int // goroutines that call Transact; each eighth has a producer of its own
-	Workers int // of the pipeline
+	Workers int // of the tellers
 	Clerks  int // workers of the pool
 	Steps   int // how often each goroutine acts; 0: until the context ends
 
-	HasState bool          // The pipeline has a Load, so it returns ErrConflict and is called again.
+	HasState bool          // The tellers have a Load, so they return ErrConflict and are called again.
 	Hold     time.Duration // how long the first foreign transaction stays ongoing; 0: a few milliseconds
 }
 
@@ -111,7 +111,11 @@ type Load struct {
 func (b *Bank) Run(ctx context.Context, load Load) {
 	serving, stop := context.WithCancel(ctx)
 	var servers, clients sync.WaitGroup
-	servers.Go(func() { b.serve(serving, "the pipeline", func() error { return b.runPipeline(serving, load, false) }) })
+	for _, d := range desks {
+		servers.Go(func() {
+			b.serve(serving, "the "+d.group, func() error { return b.runPipeline(serving, d, load, false) })
+		})
+	}
 	servers.Go(func() { b.serve(serving, "the pool", func() error { return b.runPool(serving, load.Clerks) }) })
 	start := func(who string, act func(*client, context.Context) error) {
 		c := &client{Bank: b, who: who, hold: load.Hold}
@@ -125,6 +129,7 @@ func (b *Bank) Run(ctx context.Context, load Load) {
 		}
 	}
 	start("the feeder", (*client).feed)
+	start("the feeder of the small pipelines", (*client).feedDesks)
 	start("the plain producer", (*client).overwrite)
 	start("the foreign transaction", (*client).interfere)
 	start("Table.Get", (*client).lookUpSome)
@@ -135,10 +140,12 @@ func (b *Bank) Run(ctx context.Context, load Load) {
 	servers.Wait()
 }
 
-// Finish lets the pipeline and the pool handle all their input, and checks the store again. promises returns all so far.
+// Finish lets the pipelines and the pool handle all their input, and checks the store again. promises returns all so far.
 func (b *Bank) Finish(ctx context.Context, promises func() []Promise) error {
-	if err := b.runPipeline(ctx, Load{Workers: 4}, true); err != nil {
-		return err
+	for _, d := range desks {
+		if err := b.runPipeline(ctx, d, Load{Workers: 4}, true); err != nil {
+			return err
+		}
 	}
 	serving, stop := context.WithTimeout(ctx, time.Minute)
 	defer stop()
@@ -208,31 +215,6 @@ func (b *Bank) serve(ctx context.Context, who string, run func() error) {
 	}
 }
 
-func (b *Bank) runPipeline(ctx context.Context, load Load, stopsAtEnd bool) error {
-	o := oncelog.PipelineOptions{Group: pipelineGroup, Topic: jobsTopic, Tables: Tables, Workers: load.Workers, StopAtEnd: stopsAtEnd}
-	if load.HasState {
-		o.Load = func(context.Context) error { return nil }
-	}
-	var seen sync.Map
-	err := b.store.RunPipeline(ctx, o, func(ctx context.Context, r *oncelog.Record, out *oncelog.Output) error {
-		if _, isReplay := seen.LoadOrStore(string(r.Value), nil); isReplay && load.HasState {
-			b.observer.Failed("the pipeline", brokenf("a call with Load has seen the job %s twice", r.Value))
-		} else if isReplay {
-			b.observer.Count("records replayed by workers", 1)
-		}
-		if rand.IntN(6) == 0 { // Transactions then also end by their duration.
-			pause(ctx, 1+rand.IntN(4))
-		}
-		return handle(r, out)
-	})
-	if load.HasState && errors.Is(err, oncelog.ErrConflict) {
-		b.observer.Count("conflicts of pipelines with state", 1)
-		pause(ctx, 1+int(load.Hold.Milliseconds()/100)) // The next call loses too while its key is held.
-		return nil
-	}
-	return err
-}
-
 func (b *Bank) runPool(ctx context.Context, workers int) error {
 	o := oncelog.PoolOptions{Queue: oncelog.QueueOptions{Group: poolGroup, Topic: tasksTopic, DeliveryLimit: 30_000}, Workers: workers}
 	o.Backoff = func(int) time.Duration {
@@ -244,18 +226,34 @@ func (b *Bank) runPool(ctx context.Context, workers int) error {
 		if _, isRepeated := seen.LoadOrStore(string(d.Value), nil); isRepeated {
 			b.observer.Count("jobs repeated by the pool", 1)
 		}
-		return handle(&d.Record, b.in(ctx, tx))
+		return handle(&d.Record, b.in(ctx, tx), false)
 	})
+}
+
+// lookups makes lookups with the context of a function.
+type lookups struct {
+	ctx    context.Context
+	tables map[string]*oncelog.Table
+}
+
+func (l lookups) LookUp(table string, key []byte) ([]byte, error) {
+	return l.tables[table].Get(l.ctx, key)
+}
+
+type outputAccess struct {
+	lookups
+	*oncelog.Output
 }
 
 // txnAccess gives a Txn the methods of an Output.
 type txnAccess struct {
-	ctx    context.Context
-	tx     *oncelog.Txn
-	tables map[string]*oncelog.Table
+	lookups
+	tx *oncelog.Txn
 }
 
-func (b *Bank) in(ctx context.Context, tx *oncelog.Txn) access { return txnAccess{ctx, tx, b.tables} }
+func (b *Bank) in(ctx context.Context, tx *oncelog.Txn) access {
+	return txnAccess{lookups{ctx, b.tables}, tx}
+}
 
 func (a txnAccess) Get(table string, key []byte) ([]byte, error) {
 	return a.tx.Get(a.ctx, a.tables[table], key)

@@ -154,14 +154,18 @@ func (h *history) endUnsure(offset int64) {
 	h.unsure = nil
 }
 
-// checkInputs returns the ids of the jobs in the inputs. A job of the pipeline must have its effect if and only if it is
+// checkInputs returns the ids of the jobs in the inputs. A job of a pipeline must have its effect if and only if it is
 // below the offset of the group.
 func (b *Bank) checkInputs(ctx context.Context, h *history) (map[int64]bool, error) {
-	commits, err := b.store.Groups().FetchAll(ctx, nil, pipelineGroup, false)
+	var err error
 	offsets := map[oncelog.TopicPartition]int64{}
-	for _, c := range commits {
-		err = cmp.Or(err, c.Err)
-		offsets[c.Partition] = c.Offset
+	for _, d := range desks {
+		commits, failure := b.store.Groups().FetchAll(ctx, nil, d.group, false)
+		err = cmp.Or(err, failure)
+		for _, c := range commits {
+			err = cmp.Or(err, c.Err)
+			offsets[c.Partition] = c.Offset
+		}
 	}
 	inputs := map[int64]bool{}
 	each := func(r *oncelog.Record) error {
@@ -174,13 +178,16 @@ func (b *Bank) checkInputs(ctx context.Context, h *history) (map[int64]bool, err
 		if !hasEffect {
 			h.waiting++
 		}
-		if offset := offsets[r.TopicPartition]; r.Topic == jobsTopic && hasEffect != (r.Offset < offset) {
+		if offset := offsets[r.TopicPartition]; r.Topic != tasksTopic && hasEffect != (r.Offset < offset) {
 			return brokenf("the pipeline has committed the offset %d of %v, but whether the record at %d has taken effect is %t",
 				offset, r.TopicPartition, r.Offset, hasEffect)
 		}
 		return nil
 	}
-	return inputs, cmp.Or(err, b.store.ReadTopic(ctx, jobsTopic, each), b.store.ReadTopic(ctx, tasksTopic, each))
+	for _, d := range desks {
+		err = cmp.Or(err, b.store.ReadTopic(ctx, d.topic, each))
+	}
+	return inputs, cmp.Or(err, b.store.ReadTopic(ctx, tasksTopic, each))
 }
 
 func (h *history) addPromise(p Promise, inputs map[int64]bool) error {

@@ -208,7 +208,7 @@ func (c *client) list(ctx context.Context) error {
 	return err
 }
 
-// feed sends jobs to the pipeline or to the pool.
+// feed sends jobs to the tellers or to the pool.
 func (c *client) feed(ctx context.Context) error {
 	if err := c.connect(ctx, false); err != nil {
 		return err
@@ -217,6 +217,22 @@ func (c *client) feed(ctx context.Context) error {
 	if rand.IntN(3) == 0 {
 		topic, n = tasksTopic, 1+rand.IntN(8)
 	}
+	return c.send(ctx, topic, n, newJob)
+}
+
+// feedDesks sends jobs to each of the pipelines after the first.
+func (c *client) feedDesks(ctx context.Context) error {
+	err := c.connect(ctx, false)
+	for _, d := range desks[1:] {
+		if err == nil {
+			err = c.send(ctx, d.topic, 1+rand.IntN(4), d.newJob)
+		}
+	}
+	return err
+}
+
+// send sends n jobs to an input.
+func (c *client) send(ctx context.Context, topic string, n int, newJob func() job) error {
 	var ids []int64
 	var messages []oncelog.Message
 	for range n {

@@ -4,9 +4,12 @@
 // # The workload
 //
 // Requests, a pool and the workers of a pipeline do the same jobs on a few rows in three tables. A job transfers money,
-// withdraws it from a joint balance, goes on or off duty, takes, frees or changes a unique name, puts two rows without
-// reading them, or audits rows. Joint balances and duties invite write skew, on rows that exist and on absent ones. The
-// functions of requests also fail on what they have read, or panic, and their contexts end at any moment.
+// withdraws it from a joint balance, deposits it after a lookup, goes on or off duty, takes, frees or changes a unique name,
+// puts two rows without reading them, or audits rows. Joint balances and duties invite write skew, on rows that exist and on
+// absent ones. The functions of requests also fail on what they have read, or panic, and their contexts end at any moment.
+//
+// Three further pipelines have joins. One only audits. Each of the two others changes the duties in one table, and only reads
+// those in the table of the other. Any call of these three may have a Load, so that it cannot replay.
 //
 // Meanwhile a plain producer overwrites and deletes rows, a foreign transaction holds a row or hides later commits, other
 // goroutines look rows up, the tables are compacted, and the tables and the inputs get more partitions.

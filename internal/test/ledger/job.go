@@ -25,6 +25,7 @@ type jobKind string
 const (
 	transfer jobKind = "transfers"
 	withdraw jobKind = "joint withdrawals"
+	deposit  jobKind = "deposits after lookups"
 	duty     jobKind = "changes of duty"
 	takeName jobKind = "names taken"
 	freeName jobKind = "names freed"
@@ -36,13 +37,15 @@ const (
 	foreignWrite jobKind = "foreign writes"
 )
 
-var jobKinds = []jobKind{transfer, transfer, transfer, withdraw, duty, duty, takeName, takeName, freeName, rename, twins, audit, audit}
+var jobKinds = []jobKind{transfer, transfer, transfer, withdraw, deposit, duty, duty, takeName, takeName, freeName, rename, twins, audit, audit}
 
 // newID returns an id that is unique among all processes of a test.
 func newID() int64 { return 1 + rand.Int64N(1<<62) }
 
-func newJob() job {
-	j := job{ID: newID(), Kind: jobKinds[rand.IntN(len(jobKinds))], Amount: 1 + rand.IntN(60)}
+func newJob() job { return newJobOf(jobKinds[rand.IntN(len(jobKinds))]) }
+
+func newJobOf(kind jobKind) job {
+	j := job{ID: newID(), Kind: kind, Amount: 1 + rand.IntN(60)}
 	switch j.Kind {
 	case duty:
 		side := rand.N[row](2 * shifts)
@@ -87,8 +90,10 @@ func message(v any) oncelog.Message {
 	return oncelog.Message{Value: value}
 }
 
-// access is a Txn or an Output.
+// access is a Txn or an Output, with the context of its function.
 type access interface {
+	// LookUp is Table.Get.
+	LookUp(table string, key []byte) ([]byte, error)
 	Get(table string, key []byte) ([]byte, error)
 	Put(table string, key, value []byte) error
 	Send(topic string, m oncelog.Message) error
@@ -119,19 +124,23 @@ func dawdle() {
 	}
 }
 
-func (a *attempt) get(r row) string {
+func (a *attempt) get(r row) string { return a.read(a.in.Get, r) }
+
+func (a *attempt) read(get func(table string, key []byte) ([]byte, error), r row) string {
 	if a.err != nil {
 		return ""
 	}
 	var value []byte
-	value, a.err = a.in.Get(r.table(), r.key())
+	value, a.err = get(r.table(), r.key())
 	a.steps = append(a.steps, step{Row: r, Value: string(value)})
 	dawdle()
 	return string(value)
 }
 
-func (a *attempt) balance(r row) int {
-	amount, _, _ := strings.Cut(a.get(r), "@")
+func (a *attempt) balance(r row) int { return amountOf(a.get(r)) }
+
+func amountOf(value string) int {
+	amount, _, _ := strings.Cut(value, "@")
 	n, _ := strconv.Atoi(amount) // An absent row has 0, and the check finds any other value.
 	return n
 }
@@ -184,6 +193,8 @@ func (a *attempt) decide() error {
 			a.Amount = -a.Amount
 		}
 		a.set(a.X, own-a.Amount)
+	case deposit:
+		a.deposit()
 	case duty:
 		return a.changeDuty()
 	case takeName:
@@ -236,6 +247,15 @@ func (a *attempt) transfer() error {
 	return nil
 }
 
+// deposit changes a row that it has only looked up. It also looks up a price, which takes no part in the serial order.
+func (a *attempt) deposit() {
+	before := amountOf(a.read(a.in.LookUp, a.X))
+	if a.err == nil {
+		_, a.err = a.in.LookUp(firstName.table(), []byte("price"))
+	}
+	a.set(a.X, before+a.Amount)
+}
+
 // changeDuty keeps at least one side of a shift on duty.
 func (a *attempt) changeDuty() error {
 	isOff, isOtherOff := a.get(a.X) != "", a.get(a.Y) != ""
@@ -257,7 +277,7 @@ func (a *attempt) audit() error {
 	first := a.get(firstTwin)
 	a.get(a.X)
 	a.get(a.Y)
-	if out, isWorker := a.in.(*oncelog.Output); isWorker && a.Amount%4 == 0 && a.err == nil {
+	if out, isWorker := a.in.(outputAccess); isWorker && a.Amount%4 == 0 && a.err == nil {
 		var steps []step
 		steps, a.err = collect(accountsTable, accountPrefix, func(prefix []byte, f func(key, value []byte) error) error {
 			return out.Each(accountsTable, prefix, f)
@@ -270,15 +290,12 @@ func (a *attempt) audit() error {
 	return nil
 }
 
-// open creates the accounts. It changes each table, so that no lookup of the pipeline counts as a join.
+// open creates the accounts.
 func (a *attempt) open() {
 	for r := firstAccount; r < firstWallet; r++ {
 		if a.get(r) == "" {
 			a.set(r, 100)
 		}
-	}
-	for _, table := range Tables {
-		a.touch(table)
 	}
 }
 
@@ -290,19 +307,22 @@ func (a *attempt) report() error {
 	return a.in.Send(eventsTopic, message(event{Job: a.ID, Kind: a.Kind, Steps: a.steps}))
 }
 
-// handle does the job of an input record. A refused job has its event too.
-func handle(r *oncelog.Record, in access) error {
+// handle does the job of an input record. A refused job has its event too. With ownsWallets it changes that table, in which
+// the records of producers are otherwise no conflict for a pipeline.
+func handle(r *oncelog.Record, in access, ownsWallets bool) error {
 	var j job
 	if err := json.Unmarshal(r.Value, &j); err != nil {
 		return err
 	}
 	a := newAttempt(j, in)
+	if ownsWallets {
+		a.touch(walletsTable)
+	}
 	if err := a.run(); err != nil && !errors.Is(err, errRefused) {
 		if errors.Is(err, errImpossible) && rand.IntN(2) == 0 {
 			panic(err)
 		}
 		return err
 	}
-	a.touch(a.X.table()) // A worker's transaction is checked only if it puts something.
 	return a.report()
 }

@@ -13,7 +13,7 @@ import (
 
 const (
 	eventsTopic = "events"
-	jobsTopic   = "jobs"  // the input of the pipeline
+	jobsTopic   = "jobs"  // the input of the tellers
 	tasksTopic  = "tasks" // the input of the pool
 
 	accountsTable = "accounts"
@@ -21,8 +21,7 @@ const (
 	// walletsTable gets no more partitions, because a producer would then give a key values in two of them.
 	walletsTable = "wallets"
 
-	pipelineGroup = "tellers"
-	poolGroup     = "clerks"
+	poolGroup = "clerks"
 
 	partitionsMax = 7
 )
@@ -33,6 +32,9 @@ var Tables = []string{accountsTable, namesTable, walletsTable}
 // Create creates the topics unless they exist. The seed chooses the numbers of their partitions.
 func Create(ctx context.Context, s *oncelog.Store, seed uint64) error {
 	configs := map[string]oncelog.TopicConfig{eventsTopic: {}, jobsTopic: {Partitions: 5}, tasksTopic: {Partitions: 2}}
+	for _, d := range desks[1:] {
+		configs[d.topic] = oncelog.TopicConfig{Partitions: 2}
+	}
 	for i, name := range Tables {
 		partitions := 1 + int((seed+uint64(i))%3)
 		configs[name] = oncelog.TopicConfig{Partitions: partitions, Cleanup: oncelog.CleanupCompact, TombstoneAge: time.Millisecond}

@@ -32,7 +32,7 @@
 // # Ledgers
 //
 // Package ledger describes its workload and its check, which begins each round. A round has up to 64 callers beside a pool
-// and up to four workers. Its event is a crash, a failed sync, a full disk, the end of the context, a foreign transaction that
+// and four pipelines. Its event is a crash, a failed sync, a full disk, the end of the context, a foreign transaction that
 // stays ongoing for over a minute, or a failed sync in a table that Store.Reopen follows. Again, a call may fail only if the
 // event explains that. Half of these histories run on the real clock, and only their disks fail without a crash.
 package pipelinesim

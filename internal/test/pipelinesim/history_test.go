@@ -32,7 +32,8 @@ var (
 var situations = []string{
 	"overlaps", "functions run again", "records replayed by workers", "jobs repeated by the pool", "conflicts of Producer.Transact",
 	"lookups before a flush", "lookups behind ongoing transactions", "transactions that only read", "errors of functions", "panics",
-	"contexts that end", "foreign transactions", "partitions added to names",
+	"contexts that end", "foreign transactions", "partitions added to names", "deposits after lookups",
+	"records replayed by joins",
 }
 
 func TestHistories(t *testing.T) {

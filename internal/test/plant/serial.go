@@ -22,10 +22,19 @@ const (
 	LookupBeforeFlush Bug = "lookup does not wait for the flush"
 	// LookupMissesHidden: a lookup does not read the newest commits while its table has an ongoing transaction.
 	LookupMissesHidden Bug = "lookup misses a commit that has returned"
+	// ReadingPipelineUnchecked: the transaction of a pipeline is not checked unless it puts something.
+	ReadingPipelineUnchecked Bug = "pipeline that only reads is not checked"
+	// JoinIgnoresPipelines: a key that another pipeline puts is no conflict in a table that a pipeline only reads.
+	JoinIgnoresPipelines Bug = "join ignores other pipelines"
+	// JoinMissesCommitting: a join does not notice a writer that was committing the key when it read it.
+	JoinMissesCommitting Bug = "join misses a writer that is committing"
+	// PutForgetsLookup: a key that a transaction has looked up does not count as read when it puts the key.
+	PutForgetsLookup Bug = "put forgets the lookup"
 )
 
 // Ledgers lists these bugs.
 var Ledgers = []Bug{
 	CheckIgnoresVersions, CheckIgnoresKeysOnlyRead, CheckIgnoresAbsentKeys, CheckIgnoresOngoing, CheckOnlyBeforeAppend,
 	OutdatedErrorReturned, ReplaySkipsRecord, ReadBeforeFlush, LookupBeforeFlush, LookupMissesHidden,
+	ReadingPipelineUnchecked, JoinIgnoresPipelines, JoinMissesCommitting, PutForgetsLookup,
 }
