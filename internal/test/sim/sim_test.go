@@ -71,3 +71,10 @@ func TestHistories_RefusedAfterFailedSync(t *testing.T) {
 		t.Fatal(v.What)
 	}
 }
+
+// In this history, a deleted record is damaged, which only a startup after a crash reads.
+func TestHistories_DamageAmongDeletedRecords(t *testing.T) {
+	if v := runner.Replay(11353722631087198336); v != nil {
+		t.Fatal(v.What)
+	}
+}

@@ -192,8 +192,11 @@ func (r *run) mayLoseTail(tp topic.Partition, now outcome) bool {
 func (r *run) mayChangeRefusal(tp topic.Partition, was, now outcome) bool {
 	readersFail := len(was.errors) > 0
 	if was.refusal == nil {
-		// A startup after a crash reads more of a log, and may refuse it for damage that only readers had met.
-		return readersFail && errors.Is(now.refusal, log.ErrCorrupt)
+		// A startup after a crash reads more of a log, and may refuse it for damage that only readers had met, or for
+		// damage among deleted records, which readers do not meet.
+		damage, isDamage := errors.AsType[*log.CorruptionError](now.refusal)
+		isDeleted := isDamage && damage.ReadableFrom >= 0 && damage.ReadableFrom <= was.start
+		return (readersFail || isDeleted) && errors.Is(now.refusal, log.ErrCorrupt)
 	}
 	// Slots from before a reboot are not kept. Damage that only they have shown is then left to the readers, who do
 	// not meet it if it is among deleted records. What is missing above the recovery point is no damage.

@@ -3,7 +3,8 @@
 //
 //   - Opening it again gives the same verdict on each partition and the same records, whatever happens in
 //     between, as long as nothing is repaired. A later startup may refuse a partition for damage that only
-//     readers had met. With os durability, a power loss may take what a refused partition has not flushed.
+//     readers had met, or that is among deleted records. With os durability, a power loss may take what a
+//     refused partition has not flushed.
 //   - If it was only left by a crash, verify and repair do not call it damaged.
 //
 // The checks work on copies. The package does not import the catalog, so that the catalog's tests can use
