@@ -79,6 +79,14 @@ groups:
         annotations:
           summary: "A share group on {{ $labels.instance }} has lost records that it had not processed"
           description: "They were deleted, or given up without a dead letter. The log names the group and the topic."
+      - alert: OncelogDeadLetters
+        expr: >-
+          increase(oncelog_share_dead_letters_total[1h]) > 0
+          or increase(oncelog_timers_failed_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has written dead letters within the last hour"
+          description: "A share group has given records up, or timers could not be accepted or delivered. Handle the letters before the retention of their topic deletes them. See docs/how-to/monitor.md."
       - alert: OncelogTransactionOpenLong
         expr: oncelog_oldest_transaction_age_seconds > 300
         for: 1m

@@ -21,6 +21,11 @@ tests:
       - { series: 'oncelog_disk_free_for_records_bytes{instance="steady"}', values: 1000x70 }
       - { series: 'oncelog_timers_delay_seconds{instance="stopped"}', values: 0x49 10+60x20 }
       - { series: 'oncelog_timers_delay_seconds{instance="burst"}', values: 0x59 50 0x10 }
+      - { series: 'oncelog_share_dead_letters_total{instance="one job"}', values: 0x49 1x20 }
+      - { series: 'oncelog_share_dead_letters_total{instance="old letters"}', values: 7x70 }
+      - { series: 'oncelog_share_dead_letters_total{instance="restarted"}', values: 7x49 0x20 }
+      - { series: 'oncelog_share_dead_letters_total{instance="one timer"}', values: 0x70 }
+      - { series: 'oncelog_timers_failed_total{instance="one timer"}', values: 0x49 1x20 }
       - { series: 'oncelog_sync_seconds{instance="slow"}', values: 0.002x29 0.3x24 0.002 0.3x15 }
       - { series: 'oncelog_sync_seconds{instance="hiccup"}', values: 0.002x44 5x2 0.002x25 }
       - { series: 'oncelog_oldest_transaction_age_seconds{instance="held"}', values: 0+60x70 }
@@ -71,6 +76,8 @@ tests:
           - { labels: '{alertname="OncelogDiskFillsUp",instance="near the minimum"}', value: 1 }
           - { labels: '{alertname="OncelogDiskFillsUp",instance="below the minimum"}', value: 1 }
           - { labels: '{alertname="OncelogTimersLate",instance="stopped"}', value: 1 }
+          - { labels: '{alertname="OncelogDeadLetters",instance="one job"}', value: 1 }
+          - { labels: '{alertname="OncelogDeadLetters",instance="one timer"}', value: 1 }
           - { labels: '{alertname="OncelogDiskSlow",instance="slow"}', value: 1 }
           - { labels: '{alertname="OncelogTransactionOpenLong",instance="held"}', value: 1 }
           - { labels: '{alertname="OncelogTransactionPreparedLong",instance="abandoned"}', value: 1 }

@@ -146,6 +146,11 @@ func (s *survey) findings() findingList {
 		l.add(true, finding{levelWarning, counted(len(old), "transaction holds", "transactions hold") + " readers back",
 			fmt.Sprintf("Consumers with read_committed have been waiting for %s.", ageText(s.At.Sub(old[0].Since))), "transactions"})
 	}
+	l.addPipelines(s.Overtaken, "Records of %[2]s were deleted before the pipeline %[1]s read them",
+		"The pipeline does not run until its offsets are moved. Start it, and its error names the command for that. "+
+			"If it is gone for good, delete its group with 'oncelog group delete'.")
+	l.addPipelines(s.HoldingTombstones, "The stopped pipeline %s holds back the tombstones of %s",
+		"Deleted keys stay in that topic until the pipeline has read their tombstones. Start it, or delete its group with 'oncelog group delete'.")
 	l.addCertificates(s.Certificates, s.At)
 	if s.GroupsErr != nil {
 		l.add(true, finding{levelWarning, "Not all groups are shown", text.Plain(s.GroupsErr) + ".", "groups"})

@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/brokerstatus"
 	"github.com/oncelog/oncelog/internal/store/grouplag"
+	"github.com/oncelog/oncelog/internal/store/offsets"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -49,11 +50,12 @@ func compareLags(a, b lagSum) int {
 // partitionLag is how far a group is behind in one partition.
 type partitionLag struct {
 	lagSum
-	Partition oncelog.TopicPartition
-	Offset    int64 // that the group has committed, or grouplag.NoOffset; the start offset of a share group
-	CommitMs  int64
-	Readable  bool // At is known
-	At        log.Frontiers
+	Partition  oncelog.TopicPartition
+	Offset     int64 // that the group has committed, or grouplag.NoOffset; the start offset of a share group
+	CommitMs   int64
+	OfPipeline bool // a pipeline has committed Offset
+	Readable   bool // At is known
+	At         log.Frontiers
 }
 
 // topicLag is how far a group is behind in the partitions of one topic.
@@ -98,6 +100,7 @@ func (s *surveyor) addGroups(ctx context.Context, b *broker.Broker) {
 				h.Groups = append(h.Groups, status.Name)
 			}
 		}
+		s.notePipeline(status.Name, lags)
 		s.Groups = append(s.Groups, s.sumLags(status, lags))
 	}
 }
@@ -120,7 +123,7 @@ func (s *surveyor) measureLags(ctx context.Context, b *broker.Broker, g brokerst
 		counted[l.Partition] = true
 	}
 	for _, c := range d.Committed {
-		add(partitionLag{Partition: c.Partition, Offset: c.Offset, CommitMs: c.CommitMs})
+		add(partitionLag{Partition: c.Partition, Offset: c.Offset, CommitMs: c.CommitMs, OfPipeline: c.Metadata == offsets.PipelineMark})
 	}
 	if g.Members > 0 { // a member that is stuck at its first record has committed nothing
 		for _, tp := range owner.Inside(b).Assigned(g.Name) {
@@ -143,8 +146,8 @@ func (s *surveyor) measureLag(l *partitionLag) bool {
 		}
 		l.Readable = err == nil
 	}
-	if offsets, known := grouplag.Of(l.Offset, l.At.LogStart, l.At.HighWatermark); known && l.Readable {
-		l.Lag, l.Held = offsets, grouplag.Held(offsets, l.At.LastStable, l.At.HighWatermark)
+	if lag, known := grouplag.Of(l.Offset, l.At.LogStart, l.At.HighWatermark); known && l.Readable {
+		l.Lag, l.Held = lag, grouplag.Held(lag, l.At.LastStable, l.At.HighWatermark)
 	} else {
 		l.Unknown = 1
 	}
