@@ -14,8 +14,9 @@ By default, the broker listens on this machine only, without passwords or
 encryption. --config reads Kafka's server.properties, including listeners, TLS,
 passwords and ACLs. All properties are listed in
 docs/reference/broker-configuration.md. The broker refuses to start with a
-security property that it does not support, or with a --listen that is less
-protected than the listeners that it replaces.
+security property that it does not support, with a misspelt property for
+retention or timers, or with a --listen that is less protected than the
+listeners that it replaces.
 
 Environment variables also set properties, as in Kafka's container images:
 KAFKA_NUM_PARTITIONS sets num.partitions. After the prefix KAFKA_ or KAFKA_CFG_,

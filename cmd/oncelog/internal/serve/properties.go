@@ -159,7 +159,7 @@ var protecting = []string{"ssl.", "sasl.", "tls.", "security.", "listener", "aut
 // protects reports whether a name is meant as such a property, also in a wrong spelling: in upper
 // case, as a variable, or behind an invisible character.
 func protects(name string) bool {
-	name = strings.TrimPrefix(strings.TrimLeftFunc(folded(name), func(r rune) bool { return r < 'a' || r > 'z' }), "kafka.")
+	name = plainName(name)
 	return slices.ContainsFunc(protecting, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 

@@ -242,7 +242,7 @@ func checkAliases(p *settings.Properties) {
 	}
 }
 
-// checkUnused lists the properties that nothing has read, and refuses those that protect something.
+// checkUnused lists the properties that nothing has read, and refuses those that protect or keep something.
 func (s *serving) checkUnused(p *settings.Properties) {
 	known := slices.Clone(ineffective)
 	for _, row := range s.effective() { // no listener needs them
@@ -253,7 +253,8 @@ func (s *serving) checkUnused(p *settings.Properties) {
 			continue
 		}
 		s.ignored = append(s.ignored, v.Title())
-		if v.Source == settings.FromVariable && strings.HasPrefix(v.Origin, "ONCELOG_") { // scripts have such variables, so none is refused
+		isOwnVariable := v.Source == settings.FromVariable && strings.HasPrefix(v.Origin, "ONCELOG_")
+		if isOwnVariable && !keepsData(v.Name) { // Scripts have such variables too.
 			continue
 		}
 		if p.Get("oncelog.cluster").Text == "" && expectsCluster(v) {
@@ -266,7 +267,7 @@ func (s *serving) checkUnused(p *settings.Properties) {
 		if at >= 0 && known[at].apply != nil {
 			known[at].apply(p.Get(v.Name))
 		}
-		if at < 0 && protects(v.Name) {
+		if at < 0 && (protects(v.Name) || keepsData(v.Name)) {
 			v.Refuse(unknownProblem)
 		}
 	}

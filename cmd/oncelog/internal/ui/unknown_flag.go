@@ -44,7 +44,7 @@ func explainUnknownFlag(cmd *cobra.Command, err error) error {
 func nearestFlag(flags *pflag.FlagSet, name string) (nearest string) {
 	least := 0
 	flags.VisitAll(func(f *pflag.Flag) {
-		n := editDistance(name, f.Name)
+		n := EditDistance(name, f.Name)
 		isSimilar := n <= min(2, len(name)/3) || (len(name) >= 3 && strings.HasPrefix(f.Name, name))
 		if isSimilar && !f.Hidden && (nearest == "" || n < least) {
 			nearest, least = f.Name, n
@@ -53,8 +53,8 @@ func nearestFlag(flags *pflag.FlagSet, name string) (nearest string) {
 	return nearest
 }
 
-// editDistance returns how many bytes must be added, removed, replaced or swapped with their neighbour to turn a into b.
-func editDistance(a, b string) int {
+// EditDistance returns how many bytes must be added, removed, replaced or swapped with their neighbour to turn a into b.
+func EditDistance(a, b string) int {
 	before, last, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
 	for k := range row {
 		row[k] = k

@@ -1,0 +1,55 @@
+package serve
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+)
+
+// keeping has the beginnings of the properties that keep data or run timers, as letters. Those of topics are among
+// them, because they are easily taken for the broker's.
+var keeping = []string{
+	"logretention", "retention", "offsetsretention", "tiercheckpointretention", "tierdeletedelay",
+	"logcleanuppolicy", "cleanuppolicy",
+	"logcleanerdeleteretention", "cleanerdeleteretention", "deleteretention",
+	"logcleanermincompaction", "cleanermincompaction", "mincompactionlag",
+	"timer",
+}
+
+// lettersPerTypo is the number of letters in one of those beginnings for which a name may have one typing error.
+const lettersPerTypo = 6
+
+// keepsData reports whether an unknown name is meant as a property that keeps data or runs timers. Its default would
+// then delete that data, or stop the timers. The name may have another case, other separators, another unit, a typing
+// error, and one more word at its beginning.
+func keepsData(name string) bool {
+	name = plainName(name)
+	if strings.Contains(name, "check.interval") { // Kafka's offsets.retention.check.interval.ms keeps nothing.
+		return false
+	}
+	_, afterWord, _ := strings.Cut(name, ".")
+	return slices.ContainsFunc(keeping, func(start string) bool {
+		return beginsLike(lettersOf(name), start) || beginsLike(lettersOf(afterWord), start)
+	})
+}
+
+// beginsLike reports whether a text begins with start, apart from typing errors.
+func beginsLike(text, start string) bool {
+	typos := min(len(start)/lettersPerTypo, 2)
+	for n := len(start) - typos; n <= min(len(start)+typos, len(text)); n++ {
+		if ui.EditDistance(text[:n], start) <= typos {
+			return true
+		}
+	}
+	return false
+}
+
+func lettersOf(name string) string { return strings.Join(strings.FieldsFunc(name, isNoLetter), "") }
+
+func isNoLetter(r rune) bool { return r < 'a' || r > 'z' }
+
+// plainName returns a name without the spellings of variables, and without invisible characters at its beginning.
+func plainName(name string) string {
+	return strings.TrimPrefix(strings.TrimLeftFunc(folded(name), isNoLetter), "kafka.")
+}
