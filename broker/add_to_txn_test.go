@@ -51,3 +51,21 @@ func TestAddToTxn_SurvivesACrash(t *testing.T) {
 		})
 	}
 }
+
+// Kafka lets a client begin at sequence 0 after it has ended a transaction of version 2 with an older EndTxn. The
+// partition takes that batch for a retry. Only the library's Append refuses it.
+func TestProduce_AfterEndOfVersion1(t *testing.T) {
+	client := newPipeline(t, withOrders(t, Options{}, 1))
+	p := client.newProducer("t")
+	for range 2 {
+		req := numbered(t, p, 0, "t", 1)
+		req.Version = produceEnlists
+		if got := roundTrip[*kmsg.ProduceResponse](client, req).Topics[0].Partitions[0]; got.ErrorCode != 0 || got.BaseOffset != 0 {
+			t.Fatalf("the batch gets the code %d and the offset %d", got.ErrorCode, got.BaseOffset)
+		}
+		end := &kmsg.EndTxnRequest{Version: 4, TransactionalID: "t", ProducerID: p.ID, ProducerEpoch: p.Epoch, Commit: true}
+		if code := roundTrip[*kmsg.EndTxnResponse](client, end).ErrorCode; code != 0 {
+			t.Fatalf("the commit gets the code %d", code)
+		}
+	}
+}
