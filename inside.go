@@ -38,6 +38,9 @@ func (in storeInside) FS() FS {
 	return in.Of.catalog.FS()
 }
 
+// TierOptions returns the options of the store's tiered storage.
+func (in storeInside) TierOptions() TierOptions { return in.Of.options.Tier }
+
 // InMemory reports whether the options have a MemFS, which the result of FS hides.
 func (in storeInside) InMemory() bool {
 	_, inMemory := in.Of.options.FS.(*MemFS)

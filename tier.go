@@ -3,6 +3,7 @@ package oncelog
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"sync"
@@ -53,7 +54,7 @@ type TierOptions struct {
 	ReadTimeout time.Duration // how long a read waits for the bucket; 0: 30 s
 
 	RestorePointInterval  time.Duration // 0: 1 min; negative: none are written, and the newest stays
-	RestorePointRetention time.Duration // how long older restore points stay; 0: 24 h
+	RestorePointRetention time.Duration // how long older restore points stay; 0: 24 h, or what a broker has set
 	// RestorePointBufferBytes is the memory for the records of a restore point on their way to the bucket, from
 	// 16 MiB to 80 MiB. With less, the uploads are smaller, and fewer run at once. 0: 80 MiB.
 	RestorePointBufferBytes int64
@@ -506,11 +507,20 @@ func (s *Store) restorePoints() tier.Points {
 	last, _ := s.tier.table.Owner()                                    // after an error, the writer only keeps a point more readily
 	w := points.NewWriter(points.Options{WasCluster: last.Cluster, Cut: s.catalog.Cut, Table: s.tier.table, Now: s.now, Ages: s.clock, Off: off,
 		Ends: s.tier.manager.Ends(), Receipt: receipt, Report: s.catalog.Report, Property: s.catalog.StoredProperty,
-		Retention: cmp.Or(o.RestorePointRetention, 24*time.Hour), BufferBytes: o.RestorePointBufferBytes, Serial: s.options.Manual})
+		Retention: s.restorePointRetention(), BufferBytes: o.RestorePointBufferBytes, Serial: s.options.Manual})
 	if !off {
 		s.tierWork.points, s.tierWork.lastTried = w, make(chan struct{})
 	}
 	return w
+}
+
+// restorePointRetention returns the option, or else the longer time that a broker has recorded, or else the default. A
+// node that still lacks the setting of its cluster thus deletes no point early when it leads.
+func (s *Store) restorePointRetention() time.Duration {
+	var recorded datadir.PointsSafeguard
+	// The property may be missing, and a broker refuses one that is damaged.
+	_ = json.Unmarshal([]byte(s.catalog.StoredProperty(datadir.SafeguardsProperty)), &recorded)
+	return cmp.Or(s.options.Tier.RestorePointRetention, time.Duration(recorded.PointsMs)*time.Millisecond, 24*time.Hour)
 }
 
 // lastPointMax is how long a store that stops tries to write a last restore point.

@@ -73,7 +73,8 @@ type Options struct {
 	// missing input, and starts the timers again after an error. No client can give an input several partitions,
 	// compaction or CreateTime. Unless an input has a retention.ms of its own, it keeps its records until the timers have
 	// handled them. A client that may write an input can thereby write its destination.
-	// Limits.StateBytes lowers the default of PendingMax.
+	// Limits.StateBytes lowers the default of PendingMax. If Timers is nil, a broker refuses a store whose timers an
+	// earlier broker has run. To turn those off, set it to an empty slice.
 	Timers []oncelog.TimerOptions
 	// KeepTopics refuses to delete topics, as delete.topic.enable=false does in Kafka.
 	KeepTopics bool

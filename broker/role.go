@@ -124,6 +124,9 @@ func (b *Broker) lead(ctx context.Context, store *oncelog.Store) (*role, error) 
 	if err := r.takeOver(ctx); err != nil {
 		return nil, err
 	}
+	if err := r.adoptTimers(); err != nil {
+		return nil, err
+	}
 	r.recordSafeguards(ctx, len(r.users.Names()) > 0)
 	for _, o := range r.options.Timers { // No client may create an input first. runTimers tries again, and logs the error.
 		_ = r.prepareTimerInput(ctx, o.Topic)

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -24,17 +25,17 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
-// A start without the file of properties must neither open nor delete. So the broker compares its options with what
-// the store has been running with, and refuses to start if a default would protect or keep less. An option that is set
-// is never refused. The store's ACLs and the inherited defaults of its topics show most of that, and the property with
-// its safeguards has the rest.
+// A start without the file of properties must not open or delete anything, or stop timers. So the broker compares its
+// options with what the store has been running with, and refuses to start if a default would do less. An option that is
+// set is never refused. The store's ACLs and the inherited defaults of its topics show most of that, and the property
+// with its safeguards has the rest.
 //
 // The first check reads only the manifest, so a refused start changes nothing. The second one sees what the store has
 // taken over from Kafka, or what a node has received from its cluster, and comes before any client is served.
 //
 // A node that has served is never stopped. Operators add a setting to one node after another, and stopping the nodes
 // that still lack it would take the majority away. Such a node enforces the ACLs, and as the leader it keeps the
-// retention that it finds.
+// retention and runs the timers that it finds.
 
 // safeguards are the options that protect or keep data, and that leave no other trace in the store.
 type safeguards struct {
@@ -42,6 +43,33 @@ type safeguards struct {
 	Denies        bool `json:"denies,omitempty"`        // what no ACL allows is denied
 	// OffsetsMinutes is the retention of committed offsets, if it is longer than the default.
 	OffsetsMinutes int64 `json:"offsets_minutes,omitempty"`
+	datadir.PointsSafeguard
+	// DeleteDelayMs is the time for which unused objects stay in the bucket, if it is longer than the default.
+	DeleteDelayMs int64 `json:"delete_delay_ms,omitempty"`
+	// Timers is nil if no broker has recorded any, and empty if they were turned off on purpose.
+	Timers []oncelog.TimerOptions `json:"timers,omitzero"`
+}
+
+// bucketDefault is the default retention of restore points, and the default delay before an object is deleted.
+const bucketDefault = 24 * time.Hour
+
+// keptInBucket returns the safeguard for one of those two options.
+func keptInBucket(option time.Duration, earlierMs int64) int64 {
+	switch {
+	case option == 0:
+		return earlierMs
+	case option > bucketDefault:
+		return option.Milliseconds()
+	}
+	return 0
+}
+
+// hasTimerInput reports whether a topic is the input of timers that a broker has been running.
+func (s *safeguards) hasTimerInput(t *catalog.TopicInfo) bool {
+	if s.Timers == nil { // Earlier releases have left only their mark on the input.
+		return t.Config.Extra == ownInput || t.Config.Extra == adoptedInput
+	}
+	return slices.ContainsFunc(s.Timers, func(o oncelog.TimerOptions) bool { return o.Topic == t.Name })
 }
 
 // offsetsForever stands for a retention without a limit.
@@ -79,6 +107,11 @@ func (o *Options) safeguards(earlier safeguards) safeguards {
 	} else if retention > 0 {
 		s.OffsetsMinutes = 0
 	}
+	s.PointsMs = keptInBucket(o.Store.Tier.RestorePointRetention, s.PointsMs)
+	s.DeleteDelayMs = keptInBucket(o.Store.Tier.DeleteDelay, s.DeleteDelayMs)
+	if o.Timers != nil {
+		s.Timers = o.Timers
+	}
 	return s
 }
 
@@ -102,8 +135,8 @@ func (o *Options) checkStore(store *oncelog.Store) error {
 	return o.checkContents(owner.Inside(store).Catalog().Contents(), store.Dir())
 }
 
-// checkContents returns an error if defaults would open or delete something. It names all of them, so that the next
-// start succeeds.
+// checkContents returns an error if defaults would open, delete or stop something. It names all of them, so that the
+// next start succeeds.
 func (o *Options) checkContents(c catalog.Contents, dir string) error {
 	var (
 		stored    safeguards
@@ -149,10 +182,39 @@ func (o *Options) checkContents(c catalog.Contents, dir string) error {
 		problems = append(problems, fmt.Sprintf("the store has been running with offsets.retention.minutes=%d, and the default would now delete committed offsets: "+
 			"start with your file of properties; if the change is meant, %s", stored.OffsetsMinutes, offsetsAdvice))
 	}
+	if deletes {
+		problems = slices.Concat(problems, o.forgottenOfBucket(&stored), o.forgottenTimers(&stored, c.Topics))
+	}
 	if len(problems) > 0 {
 		return fmt.Errorf("%w: serve %s: %s", oncelog.ErrInvalidOptions, dir, strings.Join(problems, ". Also, "))
 	}
 	return nil
+}
+
+// forgottenOfBucket returns the problems of defaults that would delete objects of the bucket.
+func (o *Options) forgottenOfBucket(stored *safeguards) (problems []string) {
+	tier := &o.Store.Tier
+	check := func(option time.Duration, storedMs int64, property, field, objects string) {
+		if tier.Bucket != nil && option == 0 && storedMs > 0 {
+			problems = append(problems, fmt.Sprintf("the store has been running with %s=%d, and the default would now delete %s: "+
+				"start with your file of properties; if the change is meant, set %[1]s=%[4]d (in Go, Store.Tier.%s)",
+				property, storedMs, objects, bucketDefault.Milliseconds(), field))
+		}
+	}
+	check(tier.RestorePointRetention, stored.PointsMs, "oncelog.tier.checkpoint.retention.ms", "RestorePointRetention", "restore points")
+	check(tier.DeleteDelay, stored.DeleteDelayMs, "oncelog.tier.delete.delay.ms", "DeleteDelay", "objects that a backup may need")
+	return problems
+}
+
+// forgottenTimers returns the problem of an input whose timers would not fire.
+func (o *Options) forgottenTimers(stored *safeguards, topics []catalog.TopicInfo) []string {
+	i := slices.IndexFunc(topics, func(t catalog.TopicInfo) bool { return stored.hasTimerInput(&t) })
+	if o.Timers != nil || i < 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("the topic %s is an input of timers, and without oncelog.timers none of them would fire: "+
+		"start with your file of properties; if the change is meant, set oncelog.timers=none (in Go, Timers to an empty slice that is not nil)",
+		topics[i].Name)}
 }
 
 const offsetsAdvice = "set offsets.retention.minutes=10080 (in Go, Store.OffsetsRetention)"
@@ -182,12 +244,35 @@ func (r *role) recordSafeguards(ctx context.Context, hasUsers bool) {
 	if r.options.Store.OffsetsRetention == 0 {
 		owner.Inside(r.store).Offsets().KeepAtLeast(time.Duration(now.OffsetsMinutes) * time.Minute)
 	}
-	if err == nil && (now != earlier || (stored == nil && hasUsers)) {
+	if err == nil && (!reflect.DeepEqual(now, earlier) || (stored == nil && hasUsers)) {
 		err = persisted.Save(ctx, r.store, datadir.SafeguardsProperty, now)
 	}
 	if err != nil && !errors.Is(err, oncelog.ErrReadOnly) && ctx.Err() == nil {
 		r.logger.Warn("record the settings that protect the store", "error", err)
 	}
+}
+
+// adoptTimers makes a leading node without the setting run the timers that its cluster has got since the node started.
+func (r *role) adoptTimers() error {
+	if r.cluster == nil || r.options.Timers != nil {
+		return nil
+	}
+	var stored safeguards
+	if err := persisted.Load(r.store, datadir.SafeguardsProperty, &stored); err != nil {
+		return err
+	}
+	found := slices.DeleteFunc(stored.Timers, func(t oncelog.TimerOptions) bool {
+		_, exists := r.store.TopicConfig(t.Topic)
+		return !exists
+	})
+	if len(found) == 0 {
+		return nil
+	}
+	r.logger.Warn("the cluster has timers, so this node runs them without oncelog.timers: restart it with the properties of the other nodes")
+	own := *r.options
+	own.Timers = found
+	r.options = &own
+	return nil
 }
 
 // enforceFound makes a node without an authorizer enforce the ACLs that its cluster has got since the node started.

@@ -90,7 +90,7 @@ func TestTimerInput_KeptUntilHandled(t *testing.T) {
 	b := newInputBed(t, Options{Timers: laterToDue})
 	b.send("first")
 	b.awaitDue("first")
-	b.start(Options{}) // The timers are missing, and an operator moves their group past the next record.
+	b.start(Options{Timers: []oncelog.TimerOptions{}}) // The timers are turned off, and an operator moves their group past the next record.
 	b.send("a")
 	b.check(b.Store().Groups().Commit(t.Context(), "oncelog.timers.later", []oncelog.OffsetCommit{oncelog.OffsetOf(laterTP, 2)}, oncelog.CommitOptions{}))
 	b.live(2 * time.Minute)

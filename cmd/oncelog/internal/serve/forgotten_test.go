@@ -101,12 +101,14 @@ func TestForgottenFile(t *testing.T) {
 		{name: "tombstones", file: "log.cleaner.delete.retention.ms=86400001", want: "prices"},
 		{name: "compaction lag", file: "log.cleaner.min.compaction.lag.ms=1", want: "prices"},
 		{name: "offsets", file: "offsets.retention.minutes=10081", want: "offsets.retention.minutes=10081"},
+		{name: "timers", file: "oncelog.timers=later:orders", want: "oncelog.timers=none"},
 		{name: "all", file: password + authorizer + "log.cleanup.policy=compact\nlog.retention.ms=-1\noffsets.retention.minutes=20000", want: "Also"},
 
 		{name: "authorizer that protects nothing", file: authorizer + "allow.everyone.if.no.acl.found=true"},
 		{name: "users that were never asked for", use: addUser},
 		{name: "chosen listener", file: password, next: plain},
 		{name: "default listener that may do nothing", file: password, next: authorizer},
+		{name: "chosen timers", file: "oncelog.timers=later:orders,retries:orders", next: "oncelog.timers=later:orders"},
 		{name: "chosen retention", file: "log.retention.ms=-1\noffsets.retention.minutes=20000", next: "log.retention.hours=168\noffsets.retention.minutes=1"},
 		{name: "retention of compacted topics", file: "log.retention.ms=-1\nlog.cleanup.policy=compact", next: "log.cleanup.policy=compact"},
 		{name: "defaults that keep more", file: "log.retention.hours=1\nlog.retention.bytes=1000\nlog.local.retention.ms=1000\n" +

@@ -55,8 +55,12 @@ func parseTopic(text string) (t broker.DeclaredTopic, rest string, ok bool) {
 
 const timersProperty = "oncelog.timers"
 
-// setTimers reads a list such as later:orders,retries:webhooks. checkTogether checks the names.
+// setTimers reads a list such as later:orders,retries:webhooks, or the word none. checkTogether checks the names.
 func (s *serving) setTimers(v settings.Value) {
+	if v.Text == "none" {
+		s.options.Timers = []oncelog.TimerOptions{}
+		return
+	}
 	for _, pair := range v.List(",") {
 		input, to, found := strings.Cut(pair, ":")
 		if !found || strings.Contains(to, ":") {
