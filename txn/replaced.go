@@ -31,7 +31,9 @@ var errDecisionLost = errors.New("the transaction log has failed or was closed b
 // found has the logs that the partitions had when they were added. The caller must have passed the barrier.
 func (c *Coordinator) checkRecords(found *partitionList, producerID int64) error {
 	for i, old := range found.logs {
-		if old == nil || !owner.Inside(old).Ended() {
+		// The log of a deleted topic has ended too, but Kafka commits the rest of such a transaction.
+		isReplaced := old != nil && owner.Inside(old).Ended() && old.Failed() != nil
+		if !isReplaced {
 			continue
 		}
 		sent, known := old.Producer(producerID)

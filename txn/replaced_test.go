@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -290,4 +291,16 @@ func TestReplacedLog_IdentityIsNotRepeated(t *testing.T) {
 	if p := s.init(); slices.Contains(given, p) {
 		t.Errorf("%v is given out twice", p)
 	}
+}
+
+func TestEnd_AfterTopicIsCreatedAgain(t *testing.T) {
+	ctx := t.Context()
+	store := must(oncelog.Open("data", oncelog.Options{FS: oncelog.NewMemFS(), Direct: true, Durability: oncelog.DurabilityOS}))
+	defer store.Close(ctx)
+	must(store, store.CreateTopic(ctx, orders.Topic, oncelog.TopicConfig{}))
+	p := must(store.Transactions().InitProducerID(ctx, "shop", txn.InitOptions{}))
+	must(store.Append(ctx, orders, recordOf(p, 0), oncelog.AppendOptions{TransactionalID: "shop"}))
+	must(store, store.DeleteTopic(ctx, orders.Topic))
+	must(store, store.CreateTopic(ctx, orders.Topic, oncelog.TopicConfig{}))
+	must(store.Transactions().End(ctx, "shop", p, commitTV2))
 }
