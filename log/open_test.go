@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/logdir"
 	"github.com/oncelog/oncelog/internal/partition/loghost"
@@ -153,25 +152,6 @@ func TestSetConfig_IgnoresInvalidConfig(t *testing.T) {
 	l.SetConfig(Config{Durability: 7})
 	if got := l.Config().Durability; got != DurabilityFsync || !errors.Is(reported, ErrInvalidOptions) {
 		t.Errorf("the durability is %d, and the event has %v", got, reported)
-	}
-}
-
-func TestOpen_CompactTakesOnlyReplicas(t *testing.T) {
-	l, err := Open("d", Options{FS: vfs.NewMem(), Config: Config{Compact: true}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Abandon()
-	if _, err := l.Append(t.Context(), numbered(1), AppendOptions{}); !errors.Is(err, ErrInvalidOptions) {
-		t.Errorf("Append returns %v", err)
-	}
-	if _, err := l.AppendRecords(t.Context(), []batch.DraftRecord{{Key: []byte("k")}}, AppendOptions{}); !errors.Is(err, ErrInvalidOptions) {
-		t.Errorf("AppendRecords returns %v", err)
-	}
-	compacted := numbered(1)
-	compacted.Stamp(1, 0)
-	if _, err := l.AppendReplica(t.Context(), compacted, ReplicaOptions{}); err != nil {
-		t.Errorf("AppendReplica returns %v", err)
 	}
 }
 

@@ -180,8 +180,8 @@ type Config struct {
 	// Delete turns retention on, which removes old segments by RetentionAge and RetentionBytes.
 	Delete bool
 	// Compact marks the log as compacted. Its records must have keys, and DeleteRecords works only if Delete is
-	// set too. Only a store performs the compaction. For a log from Open, set Compact to read or replicate a compacted
-	// log. Unless Options.Replicated is set, Append and AppendRecords then return ErrInvalidOptions.
+	// set too. Only a store performs the compaction. A log from Open needs Compact to read or replicate a compacted log,
+	// and keeps every record that it gets.
 	Compact bool
 	// RetentionAge is the age at which a segment is removed, if Delete is set. By default there is no limit.
 	RetentionAge time.Duration
