@@ -17,6 +17,8 @@ import (
 // what an operator has changed, and a stale declaration could delete records. An error would stop the programs that go on
 // to change the topic. So a declaration only makes a topic keep more, and it leaves a limit that was lowered from the
 // declared value or a higher one. For that, each change records the limits that it lowers.
+//
+// A declaration never turns compaction off, because tables and the erasure of keys depend on that.
 
 // Limits has values of some limits of a topic, by their names. With a higher value, a topic keeps more.
 type Limits map[string]int64
@@ -39,9 +41,6 @@ var keepingLimits = []keepingLimit{
 			c.Cleanup &^= catalog.CleanupDelete
 			c.RetentionAge, c.RetentionBytes = 0, 0
 		}},
-	{"no compaction", policyKey,
-		func(c *Config) int64 { return oneIf(!compacts(c)) },
-		func(c *Config, _ int64) { c.Cleanup &^= catalog.CleanupCompact }},
 	{"any age", retentionKey,
 		func(c *Config) int64 { return oneIf(c.RetentionAge == 0) },
 		func(c *Config, _ int64) { c.RetentionAge = 0 }},

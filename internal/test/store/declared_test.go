@@ -50,7 +50,7 @@ func TestEnsureTopic_OnlyKeepsMore(t *testing.T) {
 			config{Cleanup: compacts}, config{Cleanup: compacts}},
 		"rows that were made to expire": {[]config{{Cleanup: compacts}, {Cleanup: deletes | compacts, RetentionAge: day}},
 			config{Cleanup: compacts}, config{Cleanup: deletes | compacts, RetentionAge: day}},
-		"no longer compacted": {[]config{{Cleanup: deletes | compacts, RetentionAge: day}}, keptFor(day), keptFor(day)},
+		"table": {[]config{{Cleanup: compacts}}, keptFor(day), config{Cleanup: compacts}},
 		"cleaner": {[]config{{Cleanup: compacts, CompactionLagMax: time.Hour}},
 			config{Cleanup: compacts, TombstoneAge: 7 * day, CompactionLagMin: day},
 			config{Cleanup: compacts, TombstoneAge: 7 * day, CompactionLagMin: day, CompactionLagMax: day}},
