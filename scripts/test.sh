@@ -97,7 +97,13 @@ mapfile -t folders < <(selected ./broker ./cmd/oncelog ./internal/store/catalog 
 echo "Compiling and testing. The first time, the first result takes some minutes."
 
 if [[ $mode == quick ]]; then
-	run -short "${folders[@]}"
+	# Only packages with slow tests get -short, so that "make test-ci" finds the results of the others in Go's cache.
+	short=() whole=()
+	for folder in "${folders[@]}"; do
+		if grep -qE '[.]Slow[(]|testing[.]Short' "$folder"/*_test.go; then short+=("$folder"); else whole+=("$folder"); fi
+	done
+	run -short "${short[@]}"
+	run "${whole[@]}"
 	((failed == 0)) || echo "Some tests have failed."
 	echo 'These were the quick tests. "make test-ci" runs all.'
 	exit "$failed"
