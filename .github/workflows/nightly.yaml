@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-full, test-latest, test-readme, race, sim, liveness, erasure, stress, stress-fallbacks, fuzz, kill, kill-sql, tier, cluster-chaos, cluster-outages, cluster-upgrade, differential, interop-kafka, clients, test-peers, portable, docker]
+        target: [test-full, test-latest, test-readme, race, sim, liveness, erasure, stress, stress-fallbacks, fuzz, kill, kill-sql, tier, cluster-chaos, cluster-outages, cluster-resume, cluster-upgrade, memory, differential, interop-kafka, clients, test-peers, portable, docker]
     env:
       TARGET: ${{ matrix.target }}
     defaults:
@@ -30,16 +30,16 @@ jobs:
         with:
           go-version: ${{ matrix.target == 'test-latest' && 'stable' || '1.27.x' }}
           check-latest: true
-      - if: contains(fromJSON('["cluster-chaos", "cluster-outages", "differential", "interop-kafka", "clients"]'), matrix.target)
+      - if: contains(fromJSON('["cluster-chaos", "cluster-outages", "cluster-resume", "differential", "interop-kafka", "clients"]'), matrix.target)
         uses: actions/setup-java@v5
         with:
           distribution: temurin
           java-version: 25
-      - if: contains(fromJSON('["cluster-chaos", "cluster-outages", "clients"]'), matrix.target)
+      - if: contains(fromJSON('["cluster-chaos", "cluster-outages", "cluster-resume", "clients"]'), matrix.target)
         uses: actions/setup-python@v6
         with:
           python-version: '3.15'
-      - if: contains(fromJSON('["cluster-chaos", "cluster-outages", "clients"]'), matrix.target)
+      - if: contains(fromJSON('["cluster-chaos", "cluster-outages", "cluster-resume", "clients"]'), matrix.target)
         uses: actions/setup-node@v6
         with:
           node-version: 26
