@@ -159,6 +159,7 @@ func TestTable_LeaderWithoutMajority(t *testing.T) {
 		callers.Wait()
 	}
 	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
 	var roles sync.WaitGroup
 	for _, node := range nodes {
 		roles.Go(func() {
