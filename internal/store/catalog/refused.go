@@ -94,7 +94,7 @@ func (c *Catalog) forgetRefused(m datadir.StoredPartition) error {
 
 // keepShown makes the records durable that readers get from a damaged partition with fsync durability, so that a power
 // loss cannot take them back. That is needed only without a journal. The records above the recovery point may then
-// include some whose sync has failed or never began, and nothing tells those from the acknowledged ones.
+// include some whose sync has failed or never began, and those look like the acknowledged ones.
 //
 // A failure is only reported, because the partition is refused anyway, and its records may be all that is left to save.
 func (ld loader) keepShown(m datadir.StoredPartition, around *log.Log) {
