@@ -50,9 +50,9 @@ func (o *Output) Put(table string, key, value []byte) error {
 // Each is Table.Each for one of PipelineOptions.Tables. It sees the worker's earlier calls of Put, and f may use the Output.
 // It is like a Get of each row that f gets, also towards the limit of Txn.Put. So it does not read the keys that are absent.
 //
-// A Tick that changes one of the listed rows is a sweep, and reads only the rows that it gets or puts. So other writers may
-// change the rest meanwhile. If the pipeline changes the table and has several workers, Each in Tick ends the call with
-// ErrInvalidOptions, because it would list the rows of workers that have not caught up.
+// A Tick that deletes a listed row, or whose f puts the row that it gets, is a sweep. It reads only the rows that it gets or
+// puts, so other writers may change the rest meanwhile. If the pipeline changes the table and has several workers, Each in
+// Tick ends the call with ErrInvalidOptions, because it would list the rows of workers that have not caught up.
 //
 // Each stops at the first error of f, and returns that. Its other errors are those of Get, with the same effect.
 func (o *Output) Each(table string, prefix []byte, f func(key, value []byte) error) error {
@@ -140,7 +140,7 @@ func (o *outlet) get(name string, key []byte) ([]byte, error) {
 	}
 	t := &o.tables
 	if t.hasRead && t.valuesTurn == o.turn {
-		v.NoteSeveralReads()
+		v.NoteSeveralReads(o.pipeline.working)
 	} else {
 		t.hasRead = true
 		t.valuesTurn = o.turn

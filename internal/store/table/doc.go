@@ -17,8 +17,8 @@
 //   - The check compares what a transaction has read and put, its [Work], with the index and the tail. It runs before the
 //     append, so that most losers write nothing, and again afterwards, which decides.
 //   - [Claims] put the losers of a key in line, so that each wins in the end.
-//   - The joins of a topic decide which changes are a conflict for a pipeline that only reads it. The rows that a Tick lists
-//     have a rule of their own.
+//   - The joins of a topic decide which changes are a conflict for a pipeline that only reads it, and reservations let such a
+//     pipeline keep up with them. The rows that a Tick lists have a rule of their own.
 //   - [Lookups] make a key that Table.Get has returned count as read if the transaction then writes it.
 //
 // A transaction may read a commit that is not flushed, so that all changes of a hot key can share one flush. It waits for

@@ -16,7 +16,7 @@ func (v *View) assertVerdict(by Attempt, at stage, lost *row) {
 	}
 	if isWhole && lost != nil && len(all.of(lost.digest)) == 0 {
 		isYielding := at == beforeAppend && by.IsRepeated // to a claim, which may have ended
-		invariant.Check(isYielding || lost.isTorn || v.gaps != v.table.gaps,
+		invariant.Check(isYielding || lost.isTorn || lost.wasOutdated || v.gaps != v.table.gaps,
 			"the key %q of table %q has failed the check, although nobody has written it", lost.key(), v.table.name)
 	}
 }

@@ -14,11 +14,6 @@ import (
 // itself among the writers of its tables before it appends, and marks each of its keys that a join has read as contested. A
 // join that reads a key later finds the writer in that list. The check then looks only at the contested rows. Reading the
 // log again would show the same, but would take as long as an old ongoing transaction hides records.
-//
-// A feed can also consist of transactions that put. A pipeline that cannot replay would then end again and again, and one
-// that replays would keep losing to writers that ignore claims. So these pipelines reserve the keys that they join with. A
-// writer waits until their transaction has ended, and their next one lets that writer go first. Like claims, reservations
-// only ensure progress. Each wait for one has a limit, and the check does not rely on them.
 
 // Pipeline describes the pipeline to which a Work belongs. It is zero for any other transaction.
 type Pipeline struct {
@@ -48,69 +43,45 @@ type joined struct {
 	isReader, isWriter bool          // The view is in that list. Only its own goroutine changes these two.
 	left               chan struct{} // is closed when the view leaves its lists; nil until a goroutine waits for that
 	givesWayAt         time.Time     // when its reservations stop counting; zero until a writer waits
-	waiters            []chan struct{}
+	waiters            []precedence
 }
 
-type joinedKey uint8
-
-const (
-	keyRead joinedKey = iota + 1
-	keyReserved
-	keyContested
-)
-
-const (
-	// reservationTime is how long writers wait for one transaction at most, so that a handler that hangs does not keep its keys.
-	reservationTime = claimTime
-	// givingWayTime is how long a pipeline waits for a writer at most.
-	givingWayTime = time.Second
-)
+type joinedKey struct{ isReserved, isContested bool }
 
 // isJoin reports whether the view is a pipeline's, in a table that the pipeline has never changed.
 func (v *View) isJoin() bool { return v.mayBeJoin && !v.table.isChangedBy(v.work.Pipeline.Group) }
 
-// reserves reports whether a join makes writers wait. A pipeline that cannot replay has to decide that before it knows
-// whether its transaction will be checked.
-func (v *View) reserves() bool {
+// NoteSeveralReads precedes a handler's second read. From that call of the handler on, the reads are checked even if the
+// transaction puts nothing. A single row needs no check, because it was there when it was read.
+func (v *View) NoteSeveralReads(ctx context.Context) {
 	w := v.work
-	if !w.Pipeline.CannotReplay {
-		return w.isRerun
-	}
-	if w.Pipeline.HasSeveralTables {
-		return true
-	}
-	_, readsSeveral := v.table.joins.severalReads.Load(w.Pipeline.Group)
-	return readsSeveral
-}
-
-// NoteSeveralReads precedes a handler's second read. Its transaction is then checked even if it puts nothing. A single row
-// needs no check, because it was there when it was read.
-func (v *View) NoteSeveralReads() {
-	w := v.work
-	if !w.hasSeveralReads && w.Pipeline.CannotReplay {
-		v.table.joins.severalReads.Store(w.Pipeline.Group, nil)
-	}
-	w.hasSeveralReads = true
-}
-
-// Begin precedes each transaction of a pipeline. It waits for the writers that have waited for the last one, while the
-// pipeline has no reservation for which they could be waiting.
-func (w *Work) Begin(ctx context.Context, isRerun bool) {
-	w.isRerun = isRerun
-	if len(w.waiters) == 0 {
+	if w.hasSeveralReads {
 		return
 	}
-	deadline := time.Now().Add(givingWayTime)
-	for _, hasEntered := range w.waiters {
-		awaitClosed(ctx, hasEntered, deadline)
+	w.hasSeveralReads = true
+	w.severalFrom = w.Call
+	if !w.Pipeline.CannotReplay {
+		return
 	}
-	w.waiters = nil
+	v.table.joins.severalReads.Store(w.Pipeline.Group, nil)
+	for i := 0; i < len(v.rows) && v.mayBeJoin; i++ {
+		if r := &v.rows[i]; r.isRead && r.readIn == w.Call && !r.isReserved {
+			r.isReserved = true
+			v.join(ctx, r.digest, true)
+		}
+	}
 }
 
-// lookUpJoined is Table.lookUp for a key that a pipeline reads for the first time in a transaction.
+// isBeforeSeveralReads reports whether the calls of the handler up to one have each read a single row.
+func (w *Work) isBeforeSeveralReads(call uint32) bool {
+	return !w.hasSeveralReads || int32(call-w.severalFrom) < 0
+}
+
+// lookUpJoined is Table.lookUp for a key that a pipeline reads or reserves for the first time in a transaction.
 func (v *View) lookUpJoined(ctx context.Context, q *query, reserves bool) ([]byte, error) {
 	v.join(ctx, q.digest, reserves)
 	q.isJoined = true
+	q.isReserved = reserves
 	value, err := v.table.lookUp(ctx, q)
 	// A prepared transaction has passed its check, but is no longer listed, and may be from an earlier process.
 	isWorthWaiting := reserves && q.prepared != nil && *q.prepared != v.work.awaitedPrepared
@@ -143,11 +114,9 @@ func (v *View) join(ctx context.Context, d Digest, reserves bool) {
 	if v.keys == nil {
 		v.keys = map[Digest]joinedKey{}
 	}
-	if reserves {
-		v.keys[d] = max(v.keys[d], keyReserved)
-	} else {
-		v.keys[d] = max(v.keys[d], keyRead)
-	}
+	key := v.keys[d]
+	key.isReserved = key.isReserved || reserves
+	v.keys[d] = key
 	writer := j.writerOfLocked(d)
 	if writer != nil && reserves {
 		deadline := time.Now().Add(givingWayTime)
@@ -197,8 +166,9 @@ func (v *View) leavingLocked() <-chan struct{} {
 }
 
 func (v *View) contestLocked(d Digest) {
-	if state := v.keys[d]; state == keyRead || state == keyReserved {
-		v.keys[d] = keyContested
+	if key, isJoined := v.keys[d]; isJoined && !key.isContested {
+		key.isContested = true
+		v.keys[d] = key
 		v.contested = append(v.contested, d)
 	}
 }
@@ -219,107 +189,17 @@ func (v *View) findContested() bool {
 	return len(v.contested) > 0
 }
 
-// enter lists the transaction among the writers of the tables that it changes, until EndCommit. It first waits for the
-// reservations of its keys. It is in no list meanwhile, so no join waits for it while it waits for a join.
-func (w *Work) enter(ctx context.Context, by Attempt) error {
-	var hasEntered chan struct{}
-	for {
-		left, deadline := w.tryEnter(by, &hasEntered)
-		if left != nil {
-			w.EndCommit()
-			awaitClosed(ctx, left, deadline)
-		}
-		if left == nil || ctx.Err() != nil {
-			break
-		}
-	}
-	if hasEntered == nil {
-		return nil
-	}
-	close(hasEntered)
-	return ctx.Err()
-}
-
-// tryEnter returns nil once the transaction is listed everywhere. Otherwise it returns what to wait for, and until when.
-// It then leaves hasEntered with the join, and creates that channel if it is nil.
-func (w *Work) tryEnter(by Attempt, hasEntered *chan struct{}) (left <-chan struct{}, deadline time.Time) {
-	w.isCommitting = true
-	for _, v := range w.views {
-		j := v.table.joins
-		if v.puts == 0 || v.isWriter {
-			continue
-		}
-		j.mu.Lock()
-		reader := v.reserverLocked(by)
-		if reader == nil {
-			v.enterLocked()
-			j.mu.Unlock()
-			continue
-		}
-		if *hasEntered == nil {
-			*hasEntered = make(chan struct{})
-		}
-		if reader.givesWayAt.IsZero() {
-			reader.givesWayAt = time.Now().Add(reservationTime)
-		}
-		reader.waiters = append(reader.waiters, *hasEntered)
-		left, deadline = reader.leavingLocked(), reader.givesWayAt
-		j.mu.Unlock()
-		break
-	}
-	return left, deadline
-}
-
-// reserverLocked returns the view of a join for which a writer must wait, or nil.
-func (v *View) reserverLocked(by Attempt) *View {
-	for _, reader := range v.table.joins.readers {
-		hasGivenWay := !reader.givesWayAt.IsZero() && !time.Now().Before(reader.givesWayAt)
-		if hasGivenWay || !v.work.waitsFor(reader.work.Pipeline, by) {
-			continue
-		}
-		for d := range v.sharedWith(reader) {
-			if reader.keys[d] == keyReserved {
-				return reader
-			}
-		}
-	}
-	return nil
-}
-
-// waitsFor reports whether a writer respects the reservations of a pipeline.
-func (w *Work) waitsFor(p Pipeline, by Attempt) bool {
-	switch {
-	case p.Group == w.Pipeline.Group, p.Group == by.Inside:
-		return false
-	case by.IsRepeated && !p.CannotReplay: // It gives way to that pipeline's claims, outside its transaction.
-		return false
-	case by.IsRepeated && !by.Claims.AreHeld(): // It can afford to lose once.
-		return true
-	}
-	// If each of the two has read what the other changes, waiting would only choose the loser, or be a deadlock.
-	return !slices.ContainsFunc(w.views, func(v *View) bool { return v.isRead && v.table.isChangedBy(p.Group) })
-}
-
-// sharedWith yields the keys that a writer has put and a join has read. The caller holds the lock of their joins.
-func (v *View) sharedWith(reader *View) func(yield func(Digest) bool) {
-	return func(yield func(Digest) bool) {
-		for i := range v.rows {
-			r := &v.rows[i]
-			if r.isPut && reader.keys[r.digest] != 0 && !yield(r.digest) {
-				return
-			}
-		}
-	}
-}
-
+// enterLocked lists the view among the writers, and contests the keys that it has put.
 func (v *View) enterLocked() {
 	j := v.table.joins
 	for _, reader := range j.readers {
 		if reader.work.Pipeline.Group == v.work.Pipeline.Group { // For that pipeline, the table is no longer a join.
 			continue
 		}
-		for d := range v.sharedWith(reader) {
-			reader.contestLocked(d)
+		for i := range v.rows {
+			if r := &v.rows[i]; r.isPut {
+				reader.contestLocked(r.digest)
+			}
 		}
 	}
 	v.isWriter = true
@@ -329,10 +209,13 @@ func (v *View) enterLocked() {
 // EndCommit follows each attempt to commit or to prepare, whatever its result. After a success, the marker is in the log, or
 // the coordinator shows that the transaction is decided or prepared.
 func (w *Work) EndCommit() {
-	if !w.isCommitting {
-		return
+	if w.isCommitting {
+		w.isCommitting = false
+		w.leaveWriters()
 	}
-	w.isCommitting = false
+}
+
+func (w *Work) leaveWriters() {
 	for _, v := range w.views {
 		if v.isWriter {
 			j := v.table.joins
@@ -365,17 +248,4 @@ func (v *View) leaveLocked(list []*View) []*View {
 	}
 	i := slices.Index(list, v)
 	return slices.Delete(list, i, i+1)
-}
-
-// awaitClosed reports whether a channel was closed before a deadline, and before ctx ended.
-func awaitClosed(ctx context.Context, c <-chan struct{}, deadline time.Time) bool {
-	late := time.NewTimer(time.Until(deadline))
-	defer late.Stop()
-	select {
-	case <-c:
-		return true
-	case <-late.C:
-	case <-ctx.Done():
-	}
-	return false
 }

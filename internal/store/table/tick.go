@@ -1,13 +1,17 @@
 package table
 
-import "slices"
+import (
+	"context"
+	"slices"
+)
 
 // This file has the rule for the rows that the Tick of a pipeline lists.
 //
 // A sweep lists all rows to change the few that are due. If each listed row counted as read, any change of another one would
-// end the pipeline. But a report that adds the rows up must not be torn. So the listed rows count as read unless Tick changes
-// one of them, or writes nothing at all. That is known only at its end, so the pipeline's earlier ticks decide whether a
-// listing reserves its rows.
+// make its writer wait, or end the pipeline. But a report that adds the rows up must not be torn, even if it keeps its total
+// in one of them. So the listed rows count as read unless Tick writes nothing, or is a sweep: it deletes a listed row, or puts
+// a row while the listing shows that row. That is known only at its end, so a listing reserves its rows unless the worker's
+// earlier ticks have been sweeps.
 
 // listing is what the ticks of a worker have done with the rows of one table.
 type listing uint8
@@ -21,22 +25,25 @@ const (
 // BeginTick precedes a call of Tick.
 func (w *Work) BeginTick() { w.isInTick = true }
 
-// EndTick follows a call of Tick, which has sent or put something if hasWritten is set.
-func (w *Work) EndTick(hasWritten bool) {
+// EndTick follows a call of Tick. mayHaveWritten is set if that has sent or put something, or may leave that to Flush.
+func (w *Work) EndTick(ctx context.Context, mayHaveWritten bool) {
 	w.isInTick = false
 	for _, v := range w.views {
 		if v.hasListed {
-			v.endListing(hasWritten && !v.hasPutListed)
+			v.endListing(ctx, mayHaveWritten && !v.hasSwept)
 		}
 	}
 }
 
-func (v *View) endListing(isReport bool) {
+func (v *View) endListing(ctx context.Context, isReport bool) {
 	w := v.work
-	kind := listingSweeps
-	if isReport {
+	kind := listingUnknown
+	switch {
+	case isReport:
 		kind = listingReports
-		v.NoteSeveralReads()
+		v.NoteSeveralReads(ctx)
+	case v.hasSwept:
+		kind = listingSweeps
 	}
 	if w.listings == nil {
 		w.listings = map[*Table]listing{}
@@ -51,7 +58,7 @@ func (v *View) endListing(isReport bool) {
 		r.isOnlyListed = false
 	}
 	v.hasListed = false
-	v.hasPutListed = false
+	v.hasSwept = false
 }
 
 // reservesListed reports whether the rows that Tick lists make writers wait.

@@ -94,12 +94,12 @@ func TestRunPipeline_StatementIsNotTorn(t *testing.T) {
 	}
 }
 
-// One pipeline sells a seat unless it is blocked, and another one blocks it unless it is sold.
+// One pipeline sells a ticket unless it is blocked, and another one blocks it unless it is sold.
 func TestRunPipeline_WriteSkewOfTwoPipelines(t *testing.T) {
 	for sellerName, seller := range pipelineKinds {
 		for _, blockerName := range []string{"replays", "Load"} {
 			t.Run(sellerName+"/"+blockerName, func(t *testing.T) {
-				withTableBed(t, oncelog.Options{}, []string{"seat"}, func(t *testing.T, b tableBed) {
+				withTableBed(t, oncelog.Options{}, []string{"ticket"}, func(t *testing.T, b tableBed) {
 					check(b.CreateTopic(t.Context(), "blocked", stateConfig))
 					var pipelines sync.WaitGroup
 					began := time.Now()
@@ -107,11 +107,11 @@ func TestRunPipeline_WriteSkewOfTwoPipelines(t *testing.T) {
 						o.Group, o.Topic = own, "t"
 						pipelines.Go(func() {
 							wantIs(t, b.drain(withTables(o, own, other), func(_ context.Context, _ *oncelog.Record, out *oncelog.Output) error {
-								if numberIn(out, other, "seat") == 1 {
+								if numberIn(out, other, "ticket") == 1 {
 									return nil
 								}
 								time.Sleep(100 * time.Millisecond)
-								return errors.Join(out.Put(own, []byte("seat"), []byte("1")), sendNumber(out, 1))
+								return errors.Join(out.Put(own, []byte("ticket"), []byte("1")), sendNumber(out, 1))
 							}), nil)
 						})
 						time.Sleep(10 * time.Millisecond)
@@ -266,6 +266,109 @@ func TestRunPipeline_ReservationDelaysOnlyItsKeyAndEnds(t *testing.T) {
 	})
 }
 
+// The feed sets the price from the window's own total. It can run again, so it is the one that loses, but never for long.
+func TestRunPipeline_WindowBesideFeedThatReadsIt(t *testing.T) {
+	const orders = 50
+	for _, isPipeline := range []bool{false, true} {
+		withRows(t, oncelog.Options{}, jobNames(orders), func(t *testing.T, b tableBed, table *oncelog.Table) {
+			check(errors.Join(b.CreateTopic(t.Context(), "totals", stateConfig), b.CreateTopic(t.Context(), "quotes", oncelog.TopicConfig{})))
+			totals := must(b.OpenTable(t.Context(), "totals"))
+			defer totals.Close()
+			feed := func() error {
+				return b.transact(t.Context(), table, func(tx rowTxn) error {
+					rowTxn{tx.Txn, tx.ctx, totals}.get("sum")
+					time.Sleep(3 * time.Millisecond)
+					return tx.add("a", 0)
+				})
+			}
+			if isPipeline {
+				feed = func() error {
+					must(b.writer.SendAndWait(t.Context(), "quotes", entry("a", "1")))
+					o := oncelog.PipelineOptions{Group: "feed", Topic: "quotes", Tables: []string{"state", "totals"}, StopAtEnd: true}
+					return b.RunPipeline(t.Context(), o, func(_ context.Context, r *oncelog.Record, out *oncelog.Output) error {
+						numberIn(out, "totals", "sum")
+						time.Sleep(3 * time.Millisecond)
+						return out.Put("state", r.Key, r.Value)
+					})
+				}
+			}
+			var isOver atomic.Bool
+			var feeder sync.WaitGroup
+			changes := 0
+			feeder.Go(func() {
+				for ; !isOver.Load(); changes++ {
+					wantIs(t, feed(), nil)
+				}
+			})
+			wantIs(t, b.runToEnd(withTables(pipelineKinds["Tick"], "state", "totals"), func(_ context.Context, _ *oncelog.Record, out *oncelog.Output) error {
+				total := numberIn(out, "state", "a") + numberIn(out, "totals", "sum")
+				time.Sleep(10 * time.Millisecond)
+				return out.Put("totals", []byte("sum"), fmt.Append(nil, total))
+			}), nil)
+			isOver.Store(true)
+			feeder.Wait()
+			wantEntries(t, totals, "sum", strconv.Itoa(orders))
+			if changes < orders/4 {
+				t.Errorf("the feed has committed %d times beside %d orders", changes, orders)
+			}
+		})
+	}
+}
+
+// The earlier records of the transaction have read a single price, which has changed since.
+func TestRunPipeline_FirstRecordWithTwoReads(t *testing.T) {
+	for name, o := range pipelineKinds {
+		t.Run(name, func(t *testing.T) {
+			withRows(t, oncelog.Options{}, jobNames(15), func(t *testing.T, b tableBed, table *oncelog.Table) {
+				calls := 0
+				wantIs(t, b.runToEnd(withTables(o, "state"), func(_ context.Context, r *oncelog.Record, out *oncelog.Output) error {
+					calls++
+					key := []string{"a", "b", "other"}[r.Offset%3]
+					numberIn(out, "state", key)
+					if r.Offset == 14 {
+						numberIn(out, "state", "a")
+					} else {
+						b.putRows(table, key, "2")
+					}
+					return nil
+				}), nil)
+				if calls != 15 {
+					t.Errorf("the handler has run %d times", calls)
+				}
+			})
+		})
+	}
+}
+
+// More callers wait for the pipeline than Transact has producers.
+func TestRunPipeline_ReservedKeyDelaysOnlyItsCallers(t *testing.T) {
+	const callers = 200
+	withRows(t, oncelog.Options{}, jobNames(3), func(t *testing.T, b tableBed, table *oncelog.Table) {
+		check(b.CreateTopic(t.Context(), "totals", stateConfig))
+		stop := b.start(withTables(pipelineKinds["Load"], "state", "totals"), func(_ context.Context, _ *oncelog.Record, out *oncelog.Output) error {
+			price := must(out.Get("state", []byte("a")))
+			time.Sleep(time.Second)
+			return out.Put("totals", []byte("sum"), price)
+		})
+		var calls sync.WaitGroup
+		began := time.Now()
+		for range callers {
+			calls.Go(func() {
+				wantIs(t, b.transact(t.Context(), table, func(tx rowTxn) error { return tx.add("a", 1) }), nil)
+			})
+		}
+		time.Sleep(100 * time.Millisecond)
+		b.putRows(table, "b", "2")
+		other := time.Since(began)
+		calls.Wait()
+		if all := time.Since(began); other > 200*time.Millisecond || all > 1500*time.Millisecond {
+			t.Errorf("a request for another key has returned after %v, and the others after %v", other, all)
+		}
+		wantIs(t, stop(), nil)
+		wantEntries(t, table, "a", strconv.Itoa(1+callers))
+	})
+}
+
 func TestRunPipeline_HandlerDoesNotWaitForItsOwnReservation(t *testing.T) {
 	withRows(t, oncelog.Options{}, []string{"order"}, func(t *testing.T, b tableBed, table *oncelog.Table) {
 		check(b.CreateTopic(t.Context(), "totals", stateConfig))
@@ -301,7 +404,7 @@ func TestRunPipeline_JoinLosesToPreparedTransaction(t *testing.T) {
 
 func ignoreRecord(context.Context, *oncelog.Record, *oncelog.Output) error { return nil }
 
-// Customers keep changing a cart that is not due. From the second tick on, they do not wait for the sweep either.
+// Customers keep changing a cart that is not due. Once a tick has deleted a row, they do not wait for the sweep either.
 func TestTick_SweepCommitsBesideWriters(t *testing.T) {
 	for name, newFeed := range feeds {
 		t.Run(name, func(t *testing.T) {
@@ -339,38 +442,64 @@ func TestTick_SweepCommitsBesideWriters(t *testing.T) {
 	}
 }
 
-// A request moves money while each tick adds the accounts up, also in a table that the pipeline changes.
+// A request moves money while each tick adds the accounts up.
 func TestTick_ReportIsNotTorn(t *testing.T) {
-	for _, isOwn := range []bool{false, true} {
-		withRows(t, oncelog.Options{}, []string{"x"}, func(t *testing.T, b tableBed, table *oncelog.Table) {
-			moved := 0
-			o := withState
-			o.Tick = func(_ context.Context, _ int, _ time.Time, out *oncelog.Output) error {
-				if moved == 30 {
-					return nil
+	for _, report := range []string{"each time", "in its own table", "after silent ticks", "in a listed row", "in Flush"} {
+		t.Run(report, func(t *testing.T) {
+			withRows(t, oncelog.Options{}, []string{"x"}, func(t *testing.T, b tableBed, table *oncelog.Table) {
+				b.set("total", "0")
+				ticks := 0
+				var unsent []int
+				o := withState
+				o.Tick = func(_ context.Context, _ int, _ time.Time, out *oncelog.Output) error {
+					ticks++
+					if ticks > 4 {
+						return nil
+					}
+					sum := 0
+					a, other := strconv.Itoa(1-ticks), strconv.Itoa(1+ticks)
+					move := sync.OnceFunc(func() { meanwhile(func() { b.putRows(table, "a", a, "b", other) }) })
+					check(out.Each("state", nil, func(key, value []byte) error {
+						if string(key) == "a" || string(key) == "b" {
+							sum += must(strconv.Atoi(string(value)))
+							move()
+						}
+						return nil
+					}))
+					switch {
+					case ticks <= 2 && report == "after silent ticks":
+						return nil
+					case report == "in Flush":
+						unsent = append(unsent, sum)
+						return nil
+					case report == "in a listed row":
+						check(out.Put("state", []byte("total"), fmt.Append(nil, sum)))
+					}
+					return sendNumber(out, sum)
 				}
-				sum := 0
-				move := sync.OnceFunc(func() {
-					moved += 10
-					a, other := strconv.Itoa(1-moved), strconv.Itoa(1+moved)
-					meanwhile(func() { b.putRows(table, "a", a, "b", other) })
-				})
-				err := out.Each("state", nil, func(_, value []byte) error {
-					sum += must(strconv.Atoi(string(value)))
-					move()
+				if report == "in Flush" {
+					o.Flush = func(_ context.Context, _ int, out *oncelog.Output) (err error) {
+						for _, sum := range unsent {
+							err = errors.Join(err, sendNumber(out, sum))
+						}
+						unsent = nil
+						return err
+					}
+				}
+				stop := b.start(o, func(_ context.Context, r *oncelog.Record, out *oncelog.Output) error {
+					if report == "in its own table" {
+						return out.Put("state", r.Value, []byte("0"))
+					}
 					return nil
 				})
-				return errors.Join(err, sendNumber(out, sum))
-			}
-			stop := b.start(o, func(_ context.Context, r *oncelog.Record, out *oncelog.Output) error {
-				if isOwn {
-					return out.Put("state", r.Value, []byte("0"))
+				time.Sleep(20 * time.Second)
+				wantIs(t, stop(), nil)
+				want := []string{"2", "2", "2", "2"}
+				if report == "after silent ticks" {
+					want = want[2:]
 				}
-				return nil
+				b.wantOutput(want...)
 			})
-			time.Sleep(10 * time.Second)
-			wantIs(t, stop(), nil)
-			b.wantOutput("2", "2", "2")
 		})
 	}
 }
