@@ -75,7 +75,7 @@ func (p *pipeline) checkFormerInputs() error {
 		}
 		if config, _ := p.store.TopicConfig(topic); config.Cleanup&CleanupCompact != 0 {
 			return fmt.Errorf("%w: the compacted topic %q is no input any more, but would keep its deleted keys for this group for ever; "+
-				"remove the group's offsets in it with Groups.DeleteOffsets, or give this pipeline a group of its own", ErrInvalidOptions, topic)
+				"read it again, or remove the group's offsets in it with Groups.DeleteOffsets", ErrInvalidOptions, topic)
 		}
 	}
 	return nil

@@ -117,7 +117,7 @@ var listenerProperties = []Description{
 }
 
 var topicProperties = []Description{
-	{"oncelog.topics", "list", "", "Topics to create if they are missing, as `NAME[:PARTITIONS][:CONFIG=VALUE...]`.", ""},
+	{"oncelog.topics", "list", "", "Topics to create if they are missing, as `NAME[:PARTITIONS][:CONFIG=VALUE...]`. An existing topic gets a declared retention that keeps more.", ""},
 	{timersProperty, "list", "", "[Timers](../how-to/timers.md) to run, as `INPUT:DESTINATION`. A missing input is created. In a cluster, set it on every node. `none` turns off the timers that the store has had.", ""},
 	{"num.partitions", "integer", "1", "Partition count for new topics that do not specify one.", ""},
 	{"auto.create.topics.enable", "boolean", "false", "Create unknown topics on first use.", "Kafka's default is true."},

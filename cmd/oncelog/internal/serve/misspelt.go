@@ -11,7 +11,7 @@ import (
 // them, because they are easily taken for the broker's.
 var keeping = []string{
 	"logretention", "retention", "offsetsretention", "tiercheckpointretention", "tierdeletedelay",
-	"logcleanuppolicy", "cleanuppolicy",
+	"logcleanup", "cleanuppolicy",
 	"logcleanerdeleteretention", "cleanerdeleteretention", "deleteretention",
 	"logcleanermincompaction", "cleanermincompaction", "mincompactionlag",
 	"timer",
@@ -22,16 +22,20 @@ const lettersPerTypo = 6
 
 // keepsData reports whether an unknown name is meant as a property that keeps data or runs timers. Its default would
 // then delete that data, or stop the timers. The name may have another case, other separators, another unit, a typing
-// error, and one more word at its beginning.
+// error, and one more word before or after its first one.
 func keepsData(name string) bool {
 	name = plainName(name)
 	if strings.Contains(name, "check.interval") { // Kafka's offsets.retention.check.interval.ms keeps nothing.
 		return false
 	}
-	_, afterWord, _ := strings.Cut(name, ".")
-	return slices.ContainsFunc(keeping, func(start string) bool {
-		return beginsLike(lettersOf(name), start) || beginsLike(lettersOf(afterWord), start)
-	})
+	first, afterFirst, _ := strings.Cut(name, ".")
+	_, afterSecond, _ := strings.Cut(afterFirst, ".")
+	for _, form := range []string{name, afterFirst, first + afterSecond} {
+		if slices.ContainsFunc(keeping, func(start string) bool { return beginsLike(lettersOf(form), start) }) {
+			return true
+		}
+	}
+	return false
 }
 
 // beginsLike reports whether a text begins with start, apart from typing errors.

@@ -7,7 +7,7 @@ import (
 )
 
 func TestSettings_MisspeltKeeping(t *testing.T) {
-	for name := range strings.FieldsSeq(`log.retention.days log.retention.hour log.retention LOG.RETENTION.HOURS log_retention_hours
+	for name := range strings.FieldsSeq(`log.retention.days log.cleanup log.default.retention.ms log.retention.hour log.retention LOG.RETENTION.HOURS log_retention_hours
 		logRetentionHours log.retension.days log.retnetion.ms logs.retention.ms lgo.retention.ms kafka.log.retention.ms
 		retention.ms topic.retention.ms default.retention.ms cleanup.policy log.cleanup.polcy log.cleaner.policy
 		offsets.retention.ms offset.retention.minutes delete.retention.ms log.delete.retention.ms log.cleaner.delete.retention.hours

@@ -87,7 +87,7 @@ func (line *commandLine) addFlags(f *pflag.FlagSet) {
 	f.String("tier", "", "bucket for old segments and restore points: `URL` s3://BUCKET/PREFIX or file:///PATH")
 	new(bucketurl.Location).AddEndpointFlag(f)
 	f.String("durability", oncelog.DurabilityFsync.String(), "what acknowledged records survive: fsync (power loss) or os (kill -9)")
-	f.StringArrayVar(&line.topics, "topic", nil, "create this `TOPIC` if it is missing: NAME[:PARTITIONS][:CONFIG=VALUE]; may be repeated")
+	f.StringArrayVar(&line.topics, "topic", nil, "create this `TOPIC`, or raise its retention: NAME[:PARTITIONS][:CONFIG=VALUE]; may be repeated")
 	f.Bool("create-topics", false, "create unknown topics on first use")
 	f.Int("partitions", 1, "partition count for new topics that do not specify one")
 	f.Int("virtual-brokers", 1, "brokers that clients see, each on the next port, for programs that need several; there is one copy of the data")
