@@ -54,6 +54,8 @@ type index struct {
 	// can have 2^55 records, and one with a thousand partitions 2^45 in each.
 	partitionBits int
 	slotsKept     int // A shard with at most so many slots does not shrink.
+	// isRoomy makes shards grow in larger steps. A key then takes up to 36 bytes, but a new one costs half as much.
+	isRoomy bool
 
 	touched uint64 // keeps the compiler from removing the read of touch
 }
@@ -171,7 +173,9 @@ func (x *index) put(d Digest, e entry) {
 		for s.slots[free].rest != 0 {
 			free++
 		}
-		x.keepLastEmpty(s, free)
+		if free == len(s.slots)-1 {
+			x.extend(s)
+		}
 		copy(s.slots[i+1:free+1], s.slots[i:free])
 		s.count++
 		x.count++
@@ -188,12 +192,10 @@ func (x *index) set(d Digest, e entry, isTombstone bool) {
 	}
 }
 
-// keepLastEmpty adds slots if the last one is about to be used.
-func (x *index) keepLastEmpty(s *shard, used int) {
-	if used == len(s.slots)-1 {
-		s.slots = slices.Concat(s.slots, make([]slot, slotsMin))
-		x.slots += slotsMin
-	}
+// extend adds slots to a shard whose last one is about to be used, because that must stay empty.
+func (x *index) extend(s *shard) {
+	s.slots = slices.Concat(s.slots, make([]slot, slotsMin))
+	x.slots += slotsMin
 }
 
 // renew sets the hint of a digest, if its entry has that place.
@@ -256,14 +258,19 @@ const slotsMin = 8
 func (x *index) resize(s *shard, count int) {
 	old := s.slots
 	s.homes = count*9/7 + slotsMin
+	if x.isRoomy {
+		s.homes = count*3/2 + slotsMin
+	}
 	s.slots = make([]slot, s.homes+min(s.homes/64, 32))
 	x.slots += len(s.slots) - len(old)
 	i := -1
-	for _, e := range old {
-		if e.rest != 0 {
+	for k := range old {
+		if e := &old[k]; e.rest != 0 {
 			i = max(i+1, s.home(e.high))
-			x.keepLastEmpty(s, i)
-			s.slots[i] = e
+			if i == len(s.slots)-1 {
+				x.extend(s)
+			}
+			s.slots[i] = *e
 		}
 	}
 }
@@ -287,4 +294,4 @@ func (x *index) widen(n int) {
 }
 
 // clear removes all entries, and releases their memory.
-func (x *index) clear() { *x = index{partitionBits: x.partitionBits} }
+func (x *index) clear() { *x = index{partitionBits: x.partitionBits, isRoomy: x.isRoomy} }
