@@ -182,21 +182,3 @@ func TestTable_LeaderWithoutMajority(t *testing.T) {
 	roles.Wait()
 	isCut.Store(false)
 }
-
-func TestLead_BeginsAfterLeaseOfFormerLeader(t *testing.T) {
-	t.Parallel()
-	nodes := openShop(t)
-	next := (nodes[0].Status().Leader + 1) % 3
-	led := make(chan time.Time, 1)
-	go func() {
-		_ = nodes[next].Lead(t.Context(), func(context.Context, *oncelog.Store) error { // The test times out after an error.
-			led <- time.Now()
-			return nil
-		})
-	}()
-	began := time.Now()
-	until(t, "the lead has moved", func() bool { return nodes[next].Transfer(t.Context(), next) == nil })
-	if waited := (<-led).Sub(began); waited < quorum.LeaseTime {
-		t.Errorf("the next leader has begun after %v", waited)
-	}
-}

@@ -10,7 +10,6 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
 	"github.com/oncelog/oncelog/internal/cluster/replica"
-	"github.com/oncelog/oncelog/internal/partition/quorum"
 )
 
 const (
@@ -361,7 +360,7 @@ func (k *keeper) lead(t *term) error {
 	store, err := k.store.Promote(t.ctx, int32(t.number), t)
 	leave()
 	if err == nil {
-		k.tasks.wait(t.ctx, nil, began.Add(quorum.LeaseWait)) // The former leader may answer lookups until then.
+		k.tasks.wait(t.ctx, nil, t.servesFrom)
 		k.beginRole(t.ctx, Role{Store: store, Leads: true, Term: int32(t.number)}, StateLeader)
 		k.event(EventRole, "node %d leads in term %d, after a promotion of %v", k.o.Node, t.number, k.tasks.now().Sub(began).Round(time.Millisecond))
 		err = k.keepLeading(t)

@@ -71,6 +71,9 @@ type loop struct {
 	suspect  *suspect
 	ranOff   bool // see planRunoff
 
+	observedAt time.Time // when the leader or the term last changed
+	handedBy   formerLeader
+
 	taken *pb.Message // the last offer that Raft has got, until the leader is known to have the answer; may be nil
 
 	commitWait commitWait
@@ -322,6 +325,9 @@ func (l *loop) step(m *pb.Message, share *raftlog.Share) error {
 	case pb.MsgTimeoutNow:
 		if l.leaving {
 			return nil
+		}
+		if m.GetTerm() == l.state.Term && m.GetFrom() == l.soft.Lead {
+			l.handedBy = formerLeader{l.state.Term, l.observedAt}
 		}
 	}
 	_ = l.raft.Step(m) // it refuses the answers of replicas that were removed

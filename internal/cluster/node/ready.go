@@ -154,6 +154,7 @@ func (l *loop) observe(soft raft.SoftState, term uint64) {
 		l.reading.again = l.now
 	}
 	l.soft = soft
+	l.observedAt = l.tasks.now()
 	l.planRunoff()
 	l.touch()
 }

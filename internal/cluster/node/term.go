@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/bufpool"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
 	"github.com/oncelog/oncelog/internal/cluster/replica"
+	"github.com/oncelog/oncelog/internal/partition/quorum"
 )
 
 // term is the time in which one store leads: the replica.Quorum of that store.
@@ -18,6 +20,8 @@ type term struct {
 	number uint64
 	ctx    context.Context // ends before a proposal fails
 	end    context.CancelFunc
+	// servesFrom is when no earlier leader can have a lease any more.
+	servesFrom time.Time
 
 	// commit is the commit index. All entries up to it were applied by the store, or came from it.
 	commit atomic.Uint64
@@ -71,10 +75,26 @@ func (l *loop) bind(applied uint64) *term {
 	if !l.mayLead() || l.term != nil || applied < l.log.Tail() {
 		return nil
 	}
-	l.term = &term{n: l.Node, number: l.state.Term}
+	l.term = &term{n: l.Node, number: l.state.Term, servesFrom: l.endOfLeases()}
 	l.term.ctx, l.term.end = context.WithCancel(l.running)
 	l.term.commit.Store(l.commit)
 	return l.term
+}
+
+// formerLeader is a leader that has handed the lead to this node.
+type formerLeader struct {
+	term    uint64
+	knownAt time.Time // It was elected before then.
+}
+
+// endOfLeases returns when the leases of all earlier leaders have ended; see quorum.LeaseTime. A leader that hands the lead
+// over has stopped serving before, so only the leases from before its own election count then.
+func (l *loop) endOfLeases() time.Time {
+	electedAt := l.observedAt
+	if by := l.handedBy; !by.knownAt.IsZero() && by.term+1 == l.state.Term {
+		electedAt = by.knownAt
+	}
+	return electedAt.Add(quorum.LeaseWait)
 }
 
 // endTerm ends the role of the leading store, and fails its proposals.

@@ -60,7 +60,7 @@ const LevelWriteOnce = 4
 
 // A leader may answer reads for LeaseTime from the start of a successful Confirm. That call has begun before the election of
 // any later leader, which serves nothing until LeaseWait after its election. The difference allows for the rates of the
-// clocks. A longer lease would save more round trips, but would delay each change of leader.
+// clocks. A longer lease would save more round trips, but would delay each failover.
 const (
 	LeaseTime = 50 * time.Millisecond
 	LeaseWait = LeaseTime + LeaseTime/10

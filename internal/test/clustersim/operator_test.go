@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/cluster/node"
 	"github.com/oncelog/oncelog/internal/cluster/replica"
+	"github.com/oncelog/oncelog/internal/partition/quorum"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -179,6 +180,19 @@ func TestFailover_Time(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The others notice a killed leader at once, as they would one whose connections were reset and that still has its lease.
+func TestFailover_WaitsForLease(t *testing.T) {
+	play(t, func(w *world) {
+		running3(w)
+		old, began := w.leader(), w.now
+		w.start(nil, func() { failovers["kill"](w, old) })
+		w.awaitLeader(time.Second, old)
+		if took := w.now.Sub(began); took < quorum.LeaseTime {
+			t.Errorf("the next leader serves after %v", took)
+		}
+	})
 }
 
 // In about every tenth history both followers campaign at the same tick, and split the votes.
