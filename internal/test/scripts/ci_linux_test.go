@@ -39,10 +39,10 @@ func TestCI_StagesRunEverythingOnce(t *testing.T) {
 	c.want(0, "mkdir -p internal/test/{kill,lint,liveness,new,sim,stress,txnsim}")
 	const want = "kill lint lint-deploy liveness new sim staticcheck stress test test-sql txnsim"
 	const names = " | sed 's,.*/,,' | sort | xargs"
-	c.want(0, ".ci/run"+names, strings.Replace(want, " test ", " ", 1)) // The tests of test-ci include the quick ones.
+	c.want(0, ".ci/run"+names, want)
 	c.want(0, "for stage in "+strings.Join(matrix(t, "ci", "stage"), " ")+"; do .ci/run $stage; done"+names, want)
 	c.want(2, ".ci/run fast")
-	for _, target := range []string{"lint", "lint-deploy", "test-ci", "test-sql"} {
+	for _, target := range []string{"lint", "lint-deploy", "test", "test-ci", "test-sql"} {
 		c.want(1, "BROKEN="+target+" .ci/run")
 	}
 	c.want(1, "BROKEN=test .ci/run quick")
