@@ -407,7 +407,10 @@ func (l *Log) truncateMemory(v *view, i int, pos int64) error {
 		s.Cut(below)
 	}
 	l.postponed.cut(v.segments[i].Base, pos)
-	return l.writer.Load().SyncCut()
+	if l.o.host.Backing == nil {
+		return nil
+	}
+	return l.o.host.Backing.SyncCut()
 }
 
 // truncateLocked cuts the files at the start of a batch at or above the recorded recovery

@@ -82,6 +82,8 @@ type Backing interface {
 	// Unblock empties a full journal with the space that the disk has. It returns
 	// ErrNoSpace if that is not enough.
 	Unblock() error
+	// SyncCut is wal.Manager.SyncCut.
+	SyncCut() error
 }
 
 // Recovery is the result of recovering a log.

@@ -204,6 +204,21 @@ func (m *Manager) Release(key Key) {
 	}
 }
 
+// SyncCut makes durable that batches have left the mapped file, so that a power loss cannot bring them back after a
+// truncation. It does not depend on the log's Writer, because an earlier log of the partition may have put them there.
+func (m *Manager) SyncCut() error {
+	if m == nil {
+		return nil
+	}
+	m.mu.Lock()
+	mapped := m.mapped
+	m.mu.Unlock()
+	if mapped == nil {
+		return nil
+	}
+	return mapped.Sync()
+}
+
 // EraseMapped overwrites the batches in the mapped file, if there is one; see buffer.Slots.Erase.
 func (m *Manager) EraseMapped(release func() error) error {
 	m.mu.Lock()
