@@ -286,7 +286,11 @@ func (o Options) windows() segment.WindowLimits {
 		return segment.WindowLimits{}
 	}
 	count := min(cmp.Or(o.MappedBytes, mappedBytesDefault)/segment.WindowStride, windowsMax)
-	return segment.WindowLimits{Count: int(count), Stride: segment.WindowStride, ReadMin: segment.WindowReadMin}
+	limits := segment.WindowLimits{Count: int(count), Stride: segment.WindowStride, ReadMin: segment.WindowReadMin}
+	if !o.Manual {
+		limits.AheadReads = 16 // Each has a thread while it waits for the disk.
+	}
+	return limits
 }
 
 // windowsMax is a quarter of the mappings that Linux allows a process by default.

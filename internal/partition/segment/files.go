@@ -24,6 +24,9 @@ type Files struct {
 	limits  WindowLimits // set by WithWindows
 	windows ring         // those that segments hold
 	mapped  atomic.Int32 // all windows, and the places that are reserved for them
+
+	aheadMu    sync.RWMutex // Each goroutine that reads ahead holds it for reading.
+	aheadReads atomic.Int32 // their number
 }
 
 // NewFiles returns a Files with limits for open sealed segments and for open files of

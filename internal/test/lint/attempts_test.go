@@ -9,19 +9,20 @@ import (
 
 // triedLocks has, by package and lock, the reason why a failed TryLock leaves no work to the holder.
 var triedLocks = map[[2]string]string{
-	{"", "l.mu"}:                             "the caller waits, assumes that the accumulator has records, or leaves it to the next flush",
-	{"", "p.gate"}:                           "the caller waits, or a goroutine does that for it",
-	{"", "r.gate"}:                           "the caller waits",
-	{"", "j.mu"}:                             "each append adds its own partition",
-	{"broker", "o.draining"}:                 "the write fails",
-	{"internal/basics/invariant", "mu"}:      "it only shows that the lock is held",
-	{"internal/partition/segment", "s.mu"}:   "the file stays in the ring",
-	{"internal/partition/segment", "w.mu"}:   "the file stays in the ring",
-	{"internal/partition/wal", "m.mu"}:       "the simulator asks again",
-	{"internal/store/catalog", "c.changeMu"}: "the next tick tries again",
-	{"internal/store/catalog", "s.mu"}:       "the queue repeats the job",
-	{"log", "l.flushMu"}:                     "the file stays open, the journal takes the bytes, or the roll goes ahead",
-	{"log", "l.maintainMu"}:                  "the roll goes ahead",
+	{"", "l.mu"}:                        "the caller waits, assumes that the accumulator has records, or leaves it to the next flush",
+	{"", "p.gate"}:                      "the caller waits, or a goroutine does that for it",
+	{"", "r.gate"}:                      "the caller waits",
+	{"", "j.mu"}:                        "each append adds its own partition",
+	{"broker", "o.draining"}:            "the write fails",
+	{"internal/basics/invariant", "mu"}: "it only shows that the lock is held",
+	{"internal/partition/segment", "files.aheadMu"}: "the store is closing, and needs no more bytes",
+	{"internal/partition/segment", "s.mu"}:          "the file stays in the ring",
+	{"internal/partition/segment", "w.mu"}:          "the file stays in the ring",
+	{"internal/partition/wal", "m.mu"}:              "the simulator asks again",
+	{"internal/store/catalog", "c.changeMu"}:        "the next tick tries again",
+	{"internal/store/catalog", "s.mu"}:              "the queue repeats the job",
+	{"log", "l.flushMu"}:                            "the file stays open, the journal takes the bytes, or the roll goes ahead",
+	{"log", "l.maintainMu"}:                         "the roll goes ahead",
 }
 
 // checkAttempts reports attempts whose failure orders nothing in Go's memory model, and can therefore lose a wake-up.
