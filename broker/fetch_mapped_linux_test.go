@@ -41,7 +41,7 @@ func fetchedOrders(p *pipeline) kmsg.FetchResponseTopicPartition {
 	return roundTrip[*kmsg.FetchResponse](p, fetchOrders(1, 0)).Topics[0].Partitions[0]
 }
 
-func TestFetch_FromTheMappingOnlyToSockets(t *testing.T) {
+func TestFetch_FromTheMappingUnlessPread(t *testing.T) {
 	for name, c := range map[string]struct {
 		store   oncelog.Options
 		wrapped bool // as TLS is
@@ -54,7 +54,7 @@ func TestFetch_FromTheMappingOnlyToSockets(t *testing.T) {
 		if got := fetchedOrders(newPipeline(t, b)); !bytes.Equal(got.RecordBatches, content) {
 			t.Errorf("%s: got %d bytes with the code %d", name, len(got.RecordBatches), got.ErrorCode)
 		}
-		if mapped := b.Store().Metrics().MappedBytes; (mapped > 0) != (name == "socket") {
+		if mapped := b.Store().Metrics().MappedBytes; (mapped > 0) == c.store.Pread {
 			t.Errorf("%s: %d bytes are mapped", name, mapped)
 		}
 	}
