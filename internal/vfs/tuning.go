@@ -10,6 +10,8 @@ type Tuning struct {
 	PortionBytes int64
 	// CutBytes makes the journal work as on a server with many cores, and cut a backlog into runs of this size.
 	CutBytes int64
+	// WindowBytes makes appends of over half this size wait while the journal has queued as much, as beside small ones.
+	WindowBytes int64
 	// Overlap makes flushes overlap as on a slow disk.
 	Overlap bool
 

@@ -8,7 +8,7 @@ import (
 
 // Tuning returns the rare paths of the journal that a seed's store takes. It draws no random number.
 func Tuning(seed uint64) vfs.Tuning {
-	return vfs.Tuning{PortionBytes: PortionBytes(seed), CutBytes: CutBytes(seed), Overlap: Overlaps(seed)}
+	return vfs.Tuning{PortionBytes: PortionBytes(seed), CutBytes: CutBytes(seed), WindowBytes: WindowBytes(seed), Overlap: Overlaps(seed)}
 }
 
 // The values of the flags of OverlapFlag.
@@ -45,6 +45,16 @@ func CutBytes(seed uint64) int64 {
 	sizes := [...]int64{1, 1, 500, 500, 5000, 128 << 10}
 	if i := int(seed % 17); i < len(sizes) || alwaysManyCores {
 		return sizes[i%len(sizes)]
+	}
+	return 0
+}
+
+// WindowBytes returns how many queued bytes make the larger appends of a seed's store wait, or 0 if the journal decides
+// that as usual. Three of eleven seeds have such a size. It draws no random number.
+func WindowBytes(seed uint64) int64 {
+	sizes := [...]int64{2, 250, 3000}
+	if i := int((seed + 2) % 11); i < len(sizes) {
+		return sizes[i]
 	}
 	return 0
 }

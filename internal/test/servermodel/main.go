@@ -34,7 +34,7 @@ func main() {
 	var s settings
 	flag.IntVar(&s.cores, "cores", 32, "the cores from which the store takes its settings; each goroutine still has its own")
 	flag.Float64Var(&s.gbps, "drive", standardGBps, "the drive's bandwidth in GB/s")
-	flag.StringVar(&s.rows, "rows", "", "rows such as 16384/256/512 or txn10/16/256, separated by commas (default the standard rows)")
+	flag.StringVar(&s.rows, "rows", "", "rows such as 16384/256/512, txn10/16/256, or 262144/4/64+small with small appends beside it, separated by commas (default the standard rows)")
 	flag.IntVar(&s.rounds, "rounds", 1, "rounds of each row, of which the median counts")
 	flag.DurationVar(&s.timeout, "timeout", 2*time.Minute, "the real time after which a round fails")
 	flag.StringVar(&s.engine, "engine", besideProgram("modelround"), "the build of modelround that has the engine to measure")
@@ -135,6 +135,7 @@ func (s *settings) measure(ctx context.Context, r row) (outcome, error) {
 		}
 		o.rates = append(o.rates, result.Rate)
 		o.p99s = append(o.p99s, float64(result.P99)/float64(time.Microsecond))
+		o.smallP50s = append(o.smallP50s, float64(result.SmallP50)/float64(time.Microsecond))
 	}
 	return o, nil
 }

@@ -10,6 +10,8 @@ type outcome struct {
 	bare  float64   // operations in a second
 	rates []float64 // operations in a second
 	p99s  []float64 // µs
+	// smallP50s has the median time of the small appends beside the row, in µs.
+	smallP50s []float64
 }
 
 func (o *outcome) rate() float64 { return stats.Median(o.rates) }

@@ -35,6 +35,9 @@ func (o *outcome) writeLine(w io.Writer) {
 	}
 	fmt.Fprintf(w, lineFormat, o.work, fmt.Sprintf("%.0f", o.rate()), fmt.Sprintf("%.0f", o.megabytes(o.rate())),
 		fmt.Sprintf("%.3f", o.share()), required, fmt.Sprintf("%.0f µs", stats.Median(o.p99s)), met)
+	if o.work.BesideSmall {
+		fmt.Fprintf(w, "  A small append beside it has a p50 of %.0f µs.\n", stats.Median(o.smallP50s))
+	}
 }
 
 // report returns the outcomes in the form that "make bench-publish" reads.

@@ -125,6 +125,7 @@ func newHistory(seed uint64, keep bool) *history {
 	}
 	s.shareBytes, s.overlaps = rig.PortionBytes(seed), rig.Overlaps(seed)
 	s.cutBytes = rig.CutBytes(seed)
+	s.windowBytes = rig.WindowBytes(seed)
 	if seed%bulkOneIn == bulkOneIn-1 && !s.compacting {
 		s.useBulk()
 	}
@@ -135,7 +136,7 @@ func newHistory(seed uint64, keep bool) *history {
 // use applies the setup of the history.
 func (h *history) use(s setup) {
 	h.setup, h.topics, h.bare = s, nil, s.bare
-	h.disk.Mem.SetTuning(vfs.Tuning{PortionBytes: s.shareBytes, Overlap: s.overlaps, CutBytes: s.cutBytes})
+	h.disk.Mem.SetTuning(vfs.Tuning{PortionBytes: s.shareBytes, Overlap: s.overlaps, CutBytes: s.cutBytes, WindowBytes: s.windowBytes})
 	h.open = storeOpener(s, h.noteClockFailure)
 	if s.bare {
 		h.openBare()

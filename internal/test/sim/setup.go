@@ -20,6 +20,7 @@ type setup struct {
 	shareBytes            int64 // see rig.PortionBytes
 	overlaps              bool  // see rig.Overlaps
 	cutBytes              int64 // see rig.CutBytes
+	windowBytes           int64 // see rig.WindowBytes
 	cleaner               cleaner.Options
 }
 

@@ -252,11 +252,12 @@ func (h *history) actDuringSync() {
 	}
 }
 
-// mayWait reports whether an append to a partition may have to wait: for memory, which needs
+// mayWait reports whether an append to a partition may have to wait: for the journal's window or for memory, which need
 // locks that the interrupted operation holds; for a large append, which is synced before it is
 // published; or for space, which the append takes back from the journal and from a file that is being prepared.
 func (h *history) mayWait(p *partition) bool {
-	return h.ordered(p) && h.setup.memory < ampleBytes || h.full || len(p.inFlight) > 0 || h.syncsBehind()
+	needsRun := h.setup.memory < ampleBytes || h.setup.windowBytes > 0
+	return (h.ordered(p) && needsRun) || h.full || len(p.inFlight) > 0 || h.syncsBehind()
 }
 
 // alone runs f, which holds locks that appends need, without any operation during its syncs.

@@ -174,7 +174,9 @@ func (h *history) setUp() {
 	h.addServices()
 	h.addBucket()
 	mem := vfs.NewMem()
-	mem.SetTuning(rig.Tuning(h.seed))
+	tuning := rig.Tuning(h.seed)
+	tuning.WindowBytes = 0 // A client that acts during a sync would wait for that sync.
+	mem.SetTuning(tuning)
 	h.newDisk(mem)
 	h.tracef("levels %v, partitions %v", h.levels, h.partitions)
 }

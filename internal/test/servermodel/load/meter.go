@@ -10,6 +10,8 @@ import (
 type Result struct {
 	Rate float64       // operations in a second
 	P99  time.Duration // of one operation
+	// SmallP50 is the median time of a small append beside the work, if it has those.
+	SmallP50 time.Duration
 }
 
 // phase is a part of a round. It ends after so many operations or so much time, whichever comes first.
@@ -56,4 +58,11 @@ func (m *meter) add(latency time.Duration) bool {
 	slices.Sort(m.latencies)
 	m.result = &Result{Rate: float64(ops) / elapsed.Seconds(), P99: m.latencies[ops*99/100]}
 	return false
+}
+
+// isMeasuring reports whether the warm-up is over, and the round is not.
+func (m *meter) isMeasuring() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.warm && m.result == nil
 }

@@ -34,12 +34,17 @@ func (w Work) partition(i int) oncelog.TopicPartition {
 	return oncelog.TopicPartition{Topic: topic, Index: int32(i % w.Partitions)}
 }
 
-// appends returns an operation with which each writer visits one partition after the other. The writers begin at even distances.
-func (w Work) appends(s *oncelog.Store, value []byte) (operation, error) {
+// batchOf returns a batch with one record.
+func batchOf(value []byte) (batch.Batch, error) {
 	var builder batch.Builder
 	builder.Reset(nil, batch.Plain)
 	builder.Add(time.Now().UnixMilli(), nil, value)
-	b, err := builder.Finish()
+	return builder.Finish()
+}
+
+// appends returns an operation with which each writer visits one partition after the other. The writers begin at even distances.
+func (w Work) appends(s *oncelog.Store, value []byte) (operation, error) {
+	b, err := batchOf(value)
 	if err != nil {
 		return nil, err
 	}

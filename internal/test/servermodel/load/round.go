@@ -37,7 +37,10 @@ func (w Work) Run(ctx context.Context, s *oncelog.Store, costs *nvme.Costs) (Res
 		warmUp:   phase{min(int(warmUpBytes/w.Bytes()), ops/4), measuredTime / 2},
 		measured: phase{max(min(int(measuredBytes/w.Bytes()), ops), opsMin), measuredTime},
 	}
-	return w.drive(ctx, op, costs, m)
+	if !w.BesideSmall {
+		return w.drive(ctx, op, costs, m)
+	}
+	return w.driveBesideSmall(ctx, s, op, costs, m)
 }
 
 // drive runs the writers until the meter has its result, or until an operation fails.

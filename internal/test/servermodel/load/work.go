@@ -27,11 +27,18 @@ type Work struct {
 	// Touched is the number of partitions to which a transaction writes one record each. If it is 0, an
 	// operation is the append of one record.
 	Touched int
+	// BesideSmall adds a writer of small appends to another topic, which pauses after each.
+	BesideSmall bool
 }
 
+// besideSmallSuffix ends the text of a Work with BesideSmall.
+const besideSmallSuffix = "+small"
+
 // Parse reads "BYTES/PARTITIONS/WRITERS" for appends, or "txnN/PARTITIONS/WRITERS" for transactions over N partitions.
+// Either may end with "+small".
 func Parse(text string) (Work, error) {
 	rest, isTransaction := strings.CutPrefix(text, "txn")
+	rest, besideSmall := strings.CutSuffix(rest, besideSmallSuffix)
 	fields := strings.Split(rest, "/")
 	limits := []int{valueBytesMax, countMax, countMax}
 	if isTransaction {
@@ -48,7 +55,7 @@ func Parse(text string) (Work, error) {
 		}
 		numbers[i] = n
 	}
-	w := Work{ValueBytes: numbers[0], Partitions: numbers[1], Writers: numbers[2]}
+	w := Work{ValueBytes: numbers[0], Partitions: numbers[1], Writers: numbers[2], BesideSmall: besideSmall}
 	if !isTransaction {
 		return w, nil
 	}
@@ -62,10 +69,14 @@ func Parse(text string) (Work, error) {
 
 // String returns the text that Parse reads.
 func (w Work) String() string {
+	text := fmt.Sprintf("%d/%d/%d", w.ValueBytes, w.Partitions, w.Writers)
 	if w.Touched > 0 {
-		return fmt.Sprintf("txn%d/%d/%d", w.Touched, w.Partitions, w.Writers)
+		text = fmt.Sprintf("txn%d/%d/%d", w.Touched, w.Partitions, w.Writers)
 	}
-	return fmt.Sprintf("%d/%d/%d", w.ValueBytes, w.Partitions, w.Writers)
+	if w.BesideSmall {
+		text += besideSmallSuffix
+	}
+	return text
 }
 
 // Bytes returns the size of the values of one operation.
