@@ -5,9 +5,11 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/basics/owner"
@@ -161,4 +163,56 @@ func TestSyncAhead_FailedStepFailsThePartition(t *testing.T) {
 			t.Errorf("%d of 320 records are left after %v", len(got), cause)
 		}
 	}
+}
+
+// TestSyncAhead_SmallStepsBesideSmallAppends looks at the steps of a backlog with DurabilityOS, after small durable
+// appends at an interval.
+func TestSyncAhead_SmallStepsBesideSmallAppends(t *testing.T) {
+	for interval, want := range map[time.Duration]int64{100 * time.Millisecond: 4 << 20, time.Second: 16 << 20} {
+		synctest.Test(t, func(t *testing.T) {
+			fsys := &stepCounter{FS: oncelog.NewMemFS()}
+			b := &backlog{t: t, store: newStore(t, 1, oncelog.Options{FS: fsys, JournalBytes: 1 << 20, CheckpointInterval: time.Hour})}
+			err := errors.Join(
+				b.store.CreateTopic(t.Context(), "small", oncelog.TopicConfig{}),
+				b.store.ChangeTopic(t.Context(), "t", func(c *oncelog.TopicConfig) error {
+					c.Durability = oncelog.DurabilityOS
+					return nil
+				}))
+			if err != nil {
+				t.Fatal(err)
+			}
+			for range 10 {
+				time.Sleep(interval)
+				mustAppend(t, b.store, oncelog.TopicPartition{Topic: "small"}, "value")
+			}
+			b.grow(20)
+			if err := b.checkpoint(); err != nil || fsys.step.Load() != want {
+				t.Errorf("with an append every %v, a step has %d bytes, want %d: %v", interval, fsys.step.Load(), want, err)
+			}
+		})
+	}
+}
+
+// stepCounter notes the size of the last call of vfs.SyncRange.
+type stepCounter struct {
+	oncelog.FS
+	step atomic.Int64
+}
+
+type stepFile struct {
+	vfs.File
+	of *stepCounter
+}
+
+func (c *stepCounter) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
+	f, err := c.FS.OpenFile(name, flag, perm)
+	if err != nil || !strings.HasSuffix(name, ".log") {
+		return f, err
+	}
+	return stepFile{f, c}, nil
+}
+
+func (f stepFile) SyncRange(_, n int64) error {
+	f.of.step.Store(n)
+	return nil
 }
