@@ -42,6 +42,7 @@ const bulkSize = "The topic has a tenth of the size in megabytes."
 var operations = []operation{
 	{name: "Open", needs: needs{touches: everything}, run: open},
 	{name: "Open after a kill", needs: needs{touches: everything}, run: openAfterKill},
+	{name: "Open after a kill, with 100 written partitions", needs: needs{touches: everything}, run: openWrittenAfterKill},
 	{name: "Close after a commit", needs: needs{touches: allPartitions, lists: producers, walks: segments, why: "Close writes the state of all producers of a partition that has changed."}, run: func(s *site) {
 		s.commit()
 		s.count(s.close)
@@ -73,6 +74,14 @@ var operations = []operation{
 	{name: "100 calls of Send, each with a Flush", run: func(s *site) {
 		s.repeat(100, func() {
 			must(s.producer().SendTo(ctx, first, message))
+			check(s.producer().Flush(ctx))
+		})
+	}},
+	{name: "1,000 calls of Send, and a Flush", run: func(s *site) {
+		s.repeat(1, func() {
+			for range 1000 {
+				must(s.producer().SendTo(ctx, first, message))
+			}
 			check(s.producer().Flush(ctx))
 		})
 	}},
@@ -291,6 +300,18 @@ func openAfterKill(s *site) {
 	}
 	s.kill()
 	s.countWithMinutes(1, s.open)
+}
+
+// openWrittenAfterKill counts only the start, and not the checkpoint to which that leaves the derived files.
+func openWrittenAfterKill(s *site) {
+	const width = 100
+	check(s.store.CreateTopic(ctx, "written", oncelog.TopicConfig{Partitions: width}))
+	for i := range int32(width) {
+		must(s.producer().SendTo(ctx, oncelog.TopicPartition{Topic: "written", Index: i}, message))
+	}
+	check(s.producer().Flush(ctx))
+	s.kill()
+	s.count(s.open)
 }
 
 func idleMinute(s *site) { s.countWithMinutes(1, func() {}) }
