@@ -13,7 +13,7 @@ import (
 )
 
 func TestParse(t *testing.T) {
-	for text, want := range map[string]Work{"1024/16/64": {1024, 16, 64, 0}, "txn10/16/2": {100, 16, 2, 10}} {
+	for text, want := range map[string]Work{"1024/16/64": {1024, 16, 64, 0, false}, "txn10/16/2+small": {100, 16, 2, 10, true}} {
 		if got, err := Parse(text); err != nil || got != want || got.String() != text {
 			t.Errorf("%s: got %#v and %v, want %#v", text, got, err, want)
 		}
@@ -77,7 +77,7 @@ func TestDrive_ReportsAFailedOperation(t *testing.T) {
 
 // TestRun_RealClock checks that the engine works on the modelled file system. Its figures mean nothing.
 func TestRun_RealClock(t *testing.T) {
-	for _, w := range []Work{{64 << 10, 2, 8, 0}, {100, 4, 4, 2}} {
+	for _, w := range []Work{{64 << 10, 2, 8, 0, false}, {100, 4, 4, 2, false}} {
 		t.Run(w.String(), func(t *testing.T) {
 			t.Parallel()
 			costs := nvme.Server(0.1)
