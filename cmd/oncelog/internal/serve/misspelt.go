@@ -25,7 +25,8 @@ const lettersPerTypo = 6
 // error, and one more word before or after its first one.
 func keepsData(name string) bool {
 	name = plainName(name)
-	if strings.Contains(name, "check.interval") { // Kafka's offsets.retention.check.interval.ms keeps nothing.
+	// Kafka's offsets.retention.check.interval.ms and log.cleanup.interval.mins keep nothing.
+	if strings.Contains(name, "check.interval") || strings.Contains(name, "cleanup.interval") {
 		return false
 	}
 	first, afterFirst, _ := strings.Cut(name, ".")
