@@ -96,9 +96,11 @@ func TestWindow_OnlyBesideFrequentSmallAppends(t *testing.T) {
 				if run%c.smallEvery == 0 {
 					j.NoteSmall()
 				}
+				j.flushMu.Lock() // Otherwise the journal's goroutine would begin with a part of the batches.
 				for batches = 0; batches < batchesMax && !j.IsWindowClosed(); batches++ {
 					bulk[batches%len(bulk)].publishValue(batchBytes)
 				}
+				j.release()
 				must(t, j.Flush(t.Context()))
 			}
 			if batches != c.want {
