@@ -65,6 +65,9 @@ type Walked struct {
 	InFiles [segment.KindSnapshot]int // how many of the first entries of each index come from its file
 
 	filed [segment.KindSnapshot]fileSum // of the index files as they were read
+
+	lastTime               index.TimeEntry // of the file's entries below the recovery point
+	filedTimes, rightTimes int             // the number of those entries, and of those that are trusted or confirmed by a batch
 }
 
 // Filed reports whether an index file of the segment was read, and had exactly these bytes.
@@ -81,6 +84,11 @@ func (w *Walked) EndsWithInFiles() bool {
 	hasLaterTime := w.Indexer.Times.Max.Timestamp > last.Timestamp
 	closing := extra(segment.KindTimeIndex, index.TimeEntrySize)
 	return closing == 0 || (closing == index.TimeEntrySize && hasLaterTime)
+}
+
+// OnlyLags is EndsWithInFiles after a crash. A last time entry must be confirmed then, because a truncation may have left it.
+func (w *Walked) OnlyLags() bool {
+	return w.EndsWithInFiles() && w.filed[segment.KindTimeIndex].size == w.rightTimes*index.TimeEntrySize
 }
 
 // RebuiltIndex is an index file that cannot be used.
@@ -242,6 +250,8 @@ func (p *planner) Segment(_ int, f segment.SegmentFiles, file vfs.File) (Place, 
 	w.InFiles[segment.KindOffsetIndex] = offsets.Len()
 	w.InFiles[segment.KindTimeIndex] = times.Len()
 	w.InFiles[segment.KindTxnIndex] = w.Txns.Len()
+	w.lastTime, _ = x.times.Last()
+	w.filedTimes, w.rightTimes = x.times.Len(), times.Len()
 	p.Walked, p.beyond = append(p.Walked, w), x.beyond
 	if p.options.Follower != nil && len(p.Walked) == 1 {
 		p.options.Follower.Begin(&p.Plan, file, start)
@@ -264,7 +274,11 @@ func (p *planner) Batch(b batch.Batch, pos int64) (int64, error) {
 			return 0, err
 		}
 	}
-	return next, w.Indexer.Add(next-1, segment.TimeForIndex(b.RecordCount(), b.MaxTimestamp()), pos, len(b))
+	err := w.Indexer.Add(next-1, segment.TimeForIndex(b.RecordCount(), b.MaxTimestamp()), pos, len(b))
+	if w.Indexer.Times.Max == w.lastTime {
+		w.rightTimes = w.filedTimes
+	}
+	return next, err
 }
 
 // assertNotCrossing runs before recovery accepts a batch. It leaves out the logs that a cleaner may have changed.

@@ -78,3 +78,10 @@ func TestHistories_DamageAmongDeletedRecords(t *testing.T) {
 		t.Fatal(v.What)
 	}
 }
+
+// A truncation leaves the entry that sealing has added to the time index. A start after a kill must not keep it.
+func TestHistories_StaleLastTimeEntry(t *testing.T) {
+	if v := runner.Replay(11507567699733934823); v != nil {
+		t.Fatal(v.What)
+	}
+}
