@@ -7,14 +7,7 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
-// A large read of bytes that are not cached brings them into the page cache, and then uses a window. That saves a copy.
-//
-// A consumer that catches up will ask for the following bytes next. The kernel reads ahead only by a fixed amount, so the
-// disk would be idle for most of the time in which the bytes are verified and sent. A goroutine therefore reads as many
-// bytes again meanwhile. MADV_WILLNEED needs no goroutine, but it fills the cache with single pages, which costs as much
-// as it gains.
-
-// coldBytesMin is the size of the smallest such read. A smaller one would not earn the additional system calls.
+// coldBytesMin is the size of the smallest read that brings its bytes into the page cache. A smaller one is faster by pread.
 const coldBytesMin = 256 << 10
 
 // AwaitReadAhead waits until no goroutine reads ahead. They change nothing, so it gives up silently when ctx ends.
@@ -24,7 +17,12 @@ func (f *Files) AwaitReadAhead(ctx context.Context) {
 	}
 }
 
-// load is Load of the window for a reader that has the file open.
+// load is Load of the window. If many bytes are not cached, it first brings them into the page cache, which saves a copy.
+//
+// A consumer that catches up will ask for the following bytes next. The kernel reads ahead only by a fixed amount, so the
+// disk would be idle for most of the time in which the bytes are verified and sent. A goroutine therefore reads as many
+// bytes again meanwhile. MADV_WILLNEED needs no goroutine, but it fills the cache with single pages, which costs as much
+// as it gains.
 func (s *Segment) load(h *Handle, w *Window, pos, n int64) ([]byte, error) {
 	b, err := w.mapped.Load(pos, n)
 	if n < coldBytesMin {

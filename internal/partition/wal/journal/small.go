@@ -14,8 +14,7 @@ const (
 
 // smallAppends finds out whether small appends are so frequent that bulk load should give way to them.
 type smallAppends struct {
-	origin time.Time // of the times below; set by Start
-
+	origin        time.Time    // of the times below; set by Start
 	isNew         atomic.Bool  // One has come since the last run.
 	frequentUntil atomic.Int64 // in ns
 
@@ -38,10 +37,9 @@ func (j *Journal) HasFrequentSmall() bool {
 
 // noteRun is called after each run. The caller holds flushMu.
 func (s *smallAppends) noteRun() {
-	if !s.isNew.Load() {
+	if !s.isNew.Swap(false) {
 		return
 	}
-	s.isNew.Store(false)
 	s.countsUntil[s.oldest] = time.Since(s.origin) + frequentPeriod
 	s.oldest = (s.oldest + 1) % frequentRuns
 	s.frequentUntil.Store(int64(s.countsUntil[s.oldest]))
