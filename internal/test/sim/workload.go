@@ -2,10 +2,12 @@ package sim
 
 import (
 	"errors"
+	"path"
 	"slices"
 	"syscall"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -257,7 +259,14 @@ func (h *history) actDuringSync() {
 // published; or for space, which the append takes back from the journal and from a file that is being prepared.
 func (h *history) mayWait(p *partition) bool {
 	needsRun := h.setup.memory < ampleBytes || h.setup.windowBytes > 0
-	return (h.ordered(p) && needsRun) || h.full || len(p.inFlight) > 0 || h.syncsBehind()
+	return (h.ordered(p) && (needsRun || h.mayDieMakingJournal())) || h.full || len(p.inFlight) > 0 || h.syncsBehind()
+}
+
+// mayDieMakingJournal reports whether a crash may interrupt an append that creates the journal. The reserve for the
+// journal cannot grow then, so the dead store takes the disk for full, and its append waits for space.
+func (h *history) mayDieMakingJournal() bool {
+	_, err := h.disk.Mem.Stat(path.Join(dir, wal.JournalFile))
+	return err != nil && h.disk.CrashAt != rig.Never
 }
 
 // alone runs f, which holds locks that appends need, without any operation during its syncs.
