@@ -107,7 +107,8 @@ func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 	}
 	// Until a truncation is durable, the journal reaches beyond the log end. Those records must be synced too,
 	// because a recovery would find a gap before the half of the journal that is not freed.
-	if limit <= l.recoveryPoint && l.unsyncedNames.Load() == 0 && !l.heldSnapshot.isReady(end) && !isOld {
+	hasDueFiles := l.heldSnapshot.isReady(end) || isOld || (l.opening.leftEpochs && l.epochs.IsDirty())
+	if limit <= l.recoveryPoint && l.unsyncedNames.Load() == 0 && !hasDueFiles {
 		l.metrics.checkpointedBytes.Store(appended)
 		return l.points(), nil
 	}

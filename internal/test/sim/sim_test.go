@@ -85,3 +85,10 @@ func TestHistories_StaleLastTimeEntry(t *testing.T) {
 		t.Fatal(v.What)
 	}
 }
+
+// A start after a kill has left the file of leader epochs out, and retention then deletes all batches.
+func TestHistories_EpochsLeftByRecovery(t *testing.T) {
+	if v := runner.Replay(8495488569747132264); v != nil {
+		t.Fatal(v.What)
+	}
+}
