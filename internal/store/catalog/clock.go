@@ -69,13 +69,16 @@ func (f *clockFile) read() (spans []clock.Span, saved bool) {
 }
 
 // usedBefore returns when Kafka or an older release last used the directory, which is when it
-// wrote the recovery points. It returns nil if that is not known. A node of a cluster learns
-// it from the other nodes.
+// wrote the recovery points. A store that could not write ClockFile in its first run may have only
+// its manifest. It returns nil if the time is not known. A node of a cluster learns it from the other nodes.
 func (f *clockFile) usedBefore() []clock.Span {
 	if f.inCluster {
 		return clock.UnknownPast()
 	}
 	info, err := f.fs.Stat(filepath.Join(f.dir, checkpoint.RecoveryPointFile))
+	if err != nil {
+		info, err = f.fs.Stat(filepath.Join(f.dir, datadir.ManifestFile))
+	}
 	if err != nil {
 		return nil
 	}

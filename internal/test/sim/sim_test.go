@@ -92,3 +92,10 @@ func TestHistories_EpochsLeftByRecovery(t *testing.T) {
 		t.Fatal(v.What)
 	}
 }
+
+// The first run cannot write its clock file and is killed before a checkpoint. The clock is then set forward.
+func TestHistories_FirstRunWithoutClockFile(t *testing.T) {
+	if v := runner.Replay(8411165072748459459); v != nil {
+		t.Fatal(v.What)
+	}
+}
