@@ -86,8 +86,9 @@ func (m moment) options(random *rand.Rand) childOptions {
 		o.Direct, o.MemoryBytes, o.JournalBytes = false, littleMemory, max(o.JournalBytes, 1<<20)
 	case afterPortions: // from the default size on, unless the flag decides
 		o.Direct, o.MemoryBytes, o.JournalBytes, o.Tuning.PortionBytes = false, 0, 0, rig.PortionBytes(0)
-	case afterHang: // no append may wait for memory or a checkpoint
+	case afterHang: // no append may wait for memory, a checkpoint or the journal's window
 		o.Direct, o.MemoryBytes, o.JournalBytes, o.BacklogBytesMax = false, 0, 0, 0
+		o.Tuning.WindowBytes = 0
 	}
 	return o
 }
