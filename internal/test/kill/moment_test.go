@@ -77,6 +77,9 @@ func (m moment) draw(random *rand.Rand, opened time.Duration) timing {
 // options returns random options with which the moment can come.
 func (m moment) options(random *rand.Rand) childOptions {
 	o := drawOptions(random)
+	if m >= afterTurns { // A fixed window keeps appends from filling the memory, and from passing a journal that hangs.
+		o.Tuning.WindowBytes = 0
+	}
 	switch m {
 	case whileDirect:
 		o.Direct, o.MemoryBytes, o.JournalBytes, o.TailBytes = true, 0, 0, 0
@@ -86,9 +89,8 @@ func (m moment) options(random *rand.Rand) childOptions {
 		o.Direct, o.MemoryBytes, o.JournalBytes = false, littleMemory, max(o.JournalBytes, 1<<20)
 	case afterPortions: // from the default size on, unless the flag decides
 		o.Direct, o.MemoryBytes, o.JournalBytes, o.Tuning.PortionBytes = false, 0, 0, rig.PortionBytes(0)
-	case afterHang: // no append may wait for memory, a checkpoint or the journal's window
+	case afterHang: // no append may wait for memory or a checkpoint
 		o.Direct, o.MemoryBytes, o.JournalBytes, o.BacklogBytesMax = false, 0, 0, 0
-		o.Tuning.WindowBytes = 0
 	}
 	return o
 }
