@@ -110,6 +110,7 @@ func (h *history) reconcileLevel(t *topicModel, p *partition, l *log.Log) {
 // reconcile compares a partition that was just opened with the model.
 func (h *history) reconcile(p *partition, l *log.Log, lost loss) {
 	h.count.Checks++
+	p.refusedAlone = false
 	f := l.Frontiers()
 	safe := p.killSafe
 	if lost == lossPower {

@@ -33,7 +33,7 @@ func (h *history) runForeignWriter() {
 		return
 	}
 	p := list[h.rng.IntN(len(list))]
-	if p.unopened != lossNone || !h.ordered(p) || h.find(p.tp.Topic).pending != nil || h.find(p.tp.Topic).uncertain {
+	if p.unopened != lossNone || p.refusedAlone || !h.ordered(p) || h.find(p.tp.Topic).pending != nil || h.find(p.tp.Topic).uncertain {
 		return
 	}
 	mem := h.disk.Mem

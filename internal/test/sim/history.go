@@ -295,6 +295,7 @@ func (h *history) log(p *partition) *log.Log {
 			h.fail("%s does not open again: %v", p.tp, err)
 		}
 		h.tracef("%s does not open: %v", p.tp, err)
+		p.refusedAlone = p.refusedAlone || !h.hasJournalFile()
 		h.freeSpace()
 		return nil
 	}

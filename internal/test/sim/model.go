@@ -79,6 +79,9 @@ type partition struct {
 	// unopenedAt is the clock when that began.
 	unopened   loss
 	unopenedAt int64
+	// refusedAlone says that Reopen has refused the partition while the store had no journal. The store remembers that,
+	// so the segments decide its end, also if there is a journal by the next start.
+	refusedAlone bool
 
 	// Lowest sequences with which guards were taken, in this life.
 	verified map[int64]verified

@@ -265,8 +265,12 @@ func (h *history) mayWait(p *partition) bool {
 // mayDieMakingJournal reports whether a crash may interrupt an append that creates the journal. The reserve for the
 // journal cannot grow then, so the dead store takes the disk for full, and its append waits for space.
 func (h *history) mayDieMakingJournal() bool {
+	return h.disk.CrashAt != rig.Never && !h.hasJournalFile()
+}
+
+func (h *history) hasJournalFile() bool {
 	_, err := h.disk.Mem.Stat(path.Join(dir, wal.JournalFile))
-	return err != nil && h.disk.CrashAt != rig.Never
+	return err == nil
 }
 
 // alone runs f, which holds locks that appends need, without any operation during its syncs.
