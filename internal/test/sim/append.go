@@ -57,7 +57,11 @@ func (h *history) append(p *partition, l *log.Log, e entry, o log.AppendOptions)
 			p.sent[id] = e
 		}
 	}
+	waits := !r.coordinator && meetsClosedWindow(l, len(e.client))
 	a, err := appendByAnyCall(l, e.client, o)
+	if waits {
+		h.count.Window.noteAppend(err)
+	}
 	h.tracef("%s append %d %+v seq %d+%d txn %v %+v: %+v, %v", p.tp, e.header.BaseOffset, e.header.Producer, e.header.BaseSequence, e.header.LastOffsetDelta+1, e.header.IsTransactional(), o, a, err)
 	h.appended(p, l, want, a, err, o.Durability, o.NoWait)
 }

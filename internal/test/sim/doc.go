@@ -16,6 +16,7 @@
 // In two of five histories even a tiny portion of a journal run is written once, into its segment, and
 // the file system has direct I/O. The flag -share.bytes=1 does that in all histories. In two
 // of seven, several runs are written before the first of them is synced, and -overlap does that in all.
+// In three of eleven, the window of the journal is so small that ordinary appends wait for it.
 //
 // A history consists of lives. A life opens the store, checks everything, works, and ends:
 // cleanly, or because operation k of the file system and all after it fail. The next life finds

@@ -34,6 +34,7 @@ type Counts struct {
 	Copies                    int64 // of the store, during use
 	Compactions, InCleaner    int64 // whole passes of the cleaner; crashes during one
 	Removed                   int64 // records, by those passes
+	Window                    WindowCounts
 }
 
 func (c *Counts) add(o Counts) {
@@ -60,6 +61,7 @@ func (c *Counts) add(o Counts) {
 	c.Compactions += o.Compactions
 	c.InCleaner += o.InCleaner
 	c.Removed += o.Removed
+	c.Window.add(o.Window)
 }
 
 // topicModel is what the model knows of a topic.

@@ -135,6 +135,9 @@ func (h *history) end(last bool) {
 	h.repairSegments()
 	h.tracef("close")
 	whole := !h.anyLatched()
+	if h.isWindowClosed() {
+		h.count.Window.AtClose++
+	}
 	err := h.sys.close()
 	failed := h.disk.disarm()
 	if h.dead() || h.journalFailed(err) {

@@ -26,6 +26,26 @@ func TestHistories(t *testing.T) {
 	runner.Test(t, fixed, random)
 }
 
+func TestHistories_CloseTheWindow(t *testing.T) {
+	sample.Slow(t)
+	const seeds = 2000
+	var seed uint64
+	total, v := runner.RunAll(func() (uint64, bool) {
+		seed++
+		for rig.WindowBytes(seed) == 0 {
+			seed++
+		}
+		return seed, seed <= seeds
+	}, "")
+	if v != nil {
+		t.Fatalf("seed %d: %s", v.Seed, v.What)
+	}
+	t.Logf("%+v", total.Window)
+	if c := total.Window; c.NoSpace == 0 || c.FailedJournal == 0 || c.AtClose == 0 {
+		t.Errorf("the histories miss a situation with a closed window: %+v", c)
+	}
+}
+
 // In this history, the disk is too full to cut the byte with which a log rewrites its length, and the log then rolls.
 func TestHistories_LengthNotRestored(t *testing.T) {
 	if v := runner.Replay(10149); v != nil {
