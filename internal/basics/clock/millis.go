@@ -20,8 +20,10 @@ type Millis struct {
 }
 
 const (
-	stepCyclesMax = 4096                // the longest step of the counter that is trusted
-	cycleMax      = 2 * time.Nanosecond // The counter of every processor has at least 500 MHz.
+	// stepCyclesMax is the longest step of the counter that is taken for the time that has passed.
+	stepCyclesMax = 4096
+	// cycleMax is the longest time for one cycle, because the counter of every processor has at least 500 MHz.
+	cycleMax = 2 * time.Nanosecond
 )
 
 // Now returns time.Now().UnixMilli().

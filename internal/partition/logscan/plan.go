@@ -64,9 +64,10 @@ type Walked struct {
 	TxnFrom int64
 	InFiles [segment.KindSnapshot]int // how many of the first entries of each index come from its file
 
-	filed                  [segment.KindSnapshot]fileSum // of the index files as they were read
-	lastTime               index.TimeEntry               // of the file's entries below the recovery point
-	filedTimes, rightTimes int                           // the number of those entries, and of those that are trusted or confirmed by a batch
+	filed [segment.KindSnapshot]fileSum // of the index files as they were read
+
+	lastTime               index.TimeEntry // of the file's entries below the recovery point
+	filedTimes, rightTimes int             // the number of those entries, and of those that are trusted or confirmed by a batch
 }
 
 // Filed reports whether an index file of the segment was read, and had exactly these bytes.

@@ -20,10 +20,11 @@ type Files struct {
 	blockBytes atomic.Int64 // of the loaded blocks
 	sweptAt    atomic.Int64 // ms: when CloseIdle last looked at the files
 
-	created    time.Time
-	limits     WindowLimits // set by WithWindows
-	windows    ring         // those that segments hold
-	mapped     atomic.Int32 // all windows, and the places that are reserved for them
+	created time.Time
+	limits  WindowLimits // set by WithWindows
+	windows ring         // those that segments hold
+	mapped  atomic.Int32 // all windows, and the places that are reserved for them
+
 	aheadMu    sync.RWMutex // Each goroutine that reads ahead holds it for reading.
 	aheadReads atomic.Int32 // their number
 }

@@ -14,7 +14,8 @@ const (
 
 // smallAppends finds out whether small appends are so frequent that bulk load should give way to them.
 type smallAppends struct {
-	origin        time.Time    // of the times below; set by Start
+	origin time.Time // of the times below; set by Start
+
 	isNew         atomic.Bool  // One has come since the last run.
 	frequentUntil atomic.Int64 // in ns
 
