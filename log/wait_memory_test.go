@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -139,4 +140,53 @@ func TestWorkers_UnbufferedAppendsRarelyReclaim(t *testing.T) {
 	if reclaims != 1 {
 		t.Errorf("memory was reclaimed %d times, want once", reclaims)
 	}
+}
+
+// Each of many chunks that become free must not wake all of many appends, and no append may be left behind.
+func TestWaitMemory_CrowdIsNotWokenForEachChunk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const crowd, chunks = 200, 150
+		b := newDirectBed(t, Config{})
+		b.back()
+		succeed(t, b.l.makeWriter(t.Context()))
+		others, err := b.o.host.Backing.Writer(true)
+		succeed(t, err)
+		var taken []*wal.Buffer
+		for range chunks {
+			buffer := wal.NewBuffer(nil, wal.Identity{})
+			taken = append(taken, buffer)
+			others.Reserve(buffer, 0, 0, 1)
+		}
+		var attempts, done atomic.Int32
+		var isFree atomic.Bool
+		for range crowd {
+			go func() {
+				defer done.Add(1)
+				_ = b.l.admit(t.Context(), &demand{}, func() error { // It fails only when the test has.
+					attempts.Add(1)
+					if isFree.Load() {
+						return nil
+					}
+					return lackMemory
+				})
+			}()
+		}
+		synctest.Wait()
+		attempts.Store(0)
+		for _, buffer := range taken {
+			buffer.Forget()
+			synctest.Wait()
+		}
+		if n := attempts.Load(); n > 5*crowd {
+			t.Errorf("%d appends made %d attempts for %d chunks", crowd, n, chunks)
+		}
+		last := wal.NewBuffer(nil, wal.Identity{})
+		others.Reserve(last, 0, 0, 1)
+		isFree.Store(true)
+		last.Forget()
+		time.Sleep(time.Second)
+		if n := done.Load(); n != crowd {
+			t.Errorf("only %d of %d appends have noticed the last chunk", n, crowd)
+		}
+	})
 }

@@ -199,7 +199,9 @@ func (m *memoryWork) addShard() {
 	queue := work.NewQueue(0, func(err error) bool { return err == errMemoryAwaited || isTemporary(err) })
 	s := &writeShard{queue: queue, holders: map[*Log]struct{}{}}
 	s.reclaim = s.queue.NewJob(func() error {
-		if s.releaseBuffers(); m.freed.Load().IsAwaited() {
+		s.releaseBuffers()
+		m.freed.Load().NotifyOwed()
+		if m.freed.Load().IsAwaited() {
 			return errMemoryAwaited
 		}
 		return nil

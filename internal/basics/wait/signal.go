@@ -13,6 +13,8 @@ type Signal struct {
 	mu          sync.Mutex // leaf
 	first, last *listener  // in the order of their arrival
 	next        chan struct{}
+	listeners   int
+	owed        int // what NotifyFor has got since the last wake-up
 }
 
 // listener is the place of a Waiter in the list of a Signal.
@@ -29,6 +31,38 @@ func (s *Signal) Notify() {
 	}
 	s.mu.Lock()
 	defer s.unlock()
+	s.notifyLocked()
+}
+
+// NotifyFor is Notify after a change that can serve only about n goroutines. It wakes them once such changes could serve
+// all, because thousands would otherwise be woken thousands of times. The owner must call NotifyOwed from time to time
+// while IsAwaited is true.
+func (s *Signal) NotifyFor(n int) {
+	if !s.awaited.Load() {
+		return
+	}
+	s.mu.Lock()
+	defer s.unlock()
+	s.owed += n
+	if s.owed >= s.listeners {
+		s.notifyLocked()
+	}
+}
+
+// NotifyOwed is Notify if NotifyFor has put a wake-up off. It does nothing for a nil Signal.
+func (s *Signal) NotifyOwed() {
+	if !s.IsAwaited() {
+		return
+	}
+	s.mu.Lock()
+	defer s.unlock()
+	if s.owed > 0 {
+		s.notifyLocked()
+	}
+}
+
+func (s *Signal) notifyLocked() {
+	s.owed = 0
 	for l := s.first; l != nil; l = l.next {
 		Notify(l.ready)
 	}
@@ -63,6 +97,7 @@ func (s *Signal) add(l *listener, ready chan struct{}) {
 		s.last.next = l
 	}
 	s.last = l
+	s.listeners++
 }
 
 func (s *Signal) remove(l *listener) {
@@ -79,6 +114,7 @@ func (s *Signal) remove(l *listener) {
 		l.next.prev = l.prev
 	}
 	*l = listener{}
+	s.listeners--
 }
 
 // unlock updates awaited and unlocks mu.

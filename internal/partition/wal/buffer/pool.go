@@ -55,7 +55,7 @@ func (p *Pool) ChunkMax() int {
 	return 0
 }
 
-// Freed implements Source.
+// Freed implements Source. The signal puts wake-ups off while many goroutines wait, so call its NotifyOwed regularly.
 func (p *Pool) Freed() *wait.Signal { return &p.freed }
 
 // crowdedDivisor divides the limit of a pool for the use above which it is crowded.
@@ -142,7 +142,7 @@ func (p *Pool) recycle(c *Chunk) {
 	mem := c.mem
 	c.mem = nil
 	p.keep(mem)
-	p.freed.Notify()
+	p.freed.NotifyFor(len(mem) / ChunkBytesMin)
 }
 
 func (p *Pool) keep(mem []byte) {
