@@ -10,7 +10,8 @@
 //   - [Open] locks a directory, recovers it, and returns a log that is ready.
 //   - [Log.Append] appends a batch from a [batch.Builder], and returns when it is durable.
 //   - [Log.Sync] makes all appends durable, also those with [DurabilityOS].
-//   - [Log.Read] returns the batches from an offset on.
+//   - [Log.Scan] returns the committed records from an offset on.
+//   - [Log.Read] returns the batches from an offset on, as they are stored.
 //   - [Log.Wait] waits for new records.
 //   - [Log.Frontiers] returns the offsets at which the log starts and ends.
 //   - [Log.OffsetForTime] finds the first record from a time on.
@@ -44,15 +45,9 @@
 //
 // # Transactions
 //
-// Package txn commits and aborts transactions over several logs, and lists the calls that write one. To read only
-// committed records, call [Log.Read] with [ReadCommitted], and continue at [Fetched.NextOffset] until you reach the
-// last stable offset. The result has the batches as they are stored, so skip two kinds of [Fetched.Batches]:
-//
-//   - Markers, for which [batch.Batch.IsControl] is true.
-//   - Aborted batches. Fetched.Aborted has an entry with their ProducerID, whose First and Last enclose their
-//     BaseOffset.
-//
-// Decode the other batches with [batch.Records].
+// Package txn commits and aborts transactions over several logs, and lists the calls that write one. [Log.Scan] returns
+// only committed records. [Log.Read] with [ReadCommitted] returns the batches as they are stored, together with the list
+// of aborted transactions, which is what a broker sends to Kafka's clients.
 //
 // # Startup
 //

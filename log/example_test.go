@@ -52,7 +52,7 @@ func ExampleOpen_readOnly() {
 	// 0 apples
 }
 
-// A reader follows the log by waiting until the high watermark has passed its position.
+// A reader follows the log by waiting until the last stable offset has passed its position.
 func ExampleLog_Wait() {
 	ctx := context.Background()
 	dir := must(os.MkdirTemp("", "notes"))
@@ -66,7 +66,7 @@ func ExampleLog_Wait() {
 		appended <- err
 	}()
 	position := int64(0)
-	if err := notes.Wait(ctx, log.FrontierHighWatermark, position+1); err == nil {
+	if err := notes.Wait(ctx, log.FrontierLastStable, position+1); err == nil {
 		printFrom(notes, position)
 	}
 	fmt.Println(<-appended)
@@ -85,21 +85,10 @@ func batchOf(value string) batch.Batch {
 
 // printFrom prints the records from an offset on.
 func printFrom(l *log.Log, offset int64) {
-	var records batch.Records
-	defer records.Close()
-	for offset < l.Frontiers().HighWatermark {
-		fetched := must(l.Read(offset, log.ReadOptions{}))
-		for b := range fetched.Batches() {
-			for records.Reset(b); records.Next(); {
-				if r := records.Record(); r.Offset >= offset { // The first batch may begin earlier.
-					fmt.Println(r.Offset, string(r.Value))
-				}
-			}
-			must(b, records.Err())
-		}
-		offset = fetched.NextOffset()
-		fetched.Close()
-	}
+	must(l.Scan(context.Background(), offset, func(r *batch.Record) error {
+		fmt.Println(r.Offset, string(r.Value))
+		return nil
+	}))
 }
 
 func must[T any](v T, err error) T {

@@ -30,7 +30,7 @@ type MarkerRequest struct {
 //   - ErrInvalidState if the marker contradicts a decision of this coordinator, or would commit only a part of
 //     a transaction that it has ongoing.
 //   - ErrUnavailable if the abort of such a transaction cannot be recorded in the transaction log.
-//   - oncelog.ErrFenced if the marker's producer epoch is out of date, and oncelog.ErrCoordinatorFenced if its
+//   - log.ErrFenced if the marker's producer epoch is out of date, and log.ErrCoordinatorFenced if its
 //     coordinator epoch is.
 //   - log.ErrOutcomeUnknown if the marker may or may not be stored.
 //   - Another error of Participants.Partition or log.Log.AppendMarker, log.ErrReadOnly, or ErrClosed.

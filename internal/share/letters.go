@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/partition/consumerfilter"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/share/delivery"
 	"github.com/oncelog/oncelog/internal/storage"
@@ -442,7 +443,7 @@ type sourceReader struct {
 func (s *sourceReader) at(ctx context.Context, offset int64) (*batch.Record, error) {
 	r, err := s.from(ctx, offset)
 	_, corrupt := errors.AsType[*storage.CorruptionError](err)
-	_, damaged := errors.AsType[*consumerview.Error](err)
+	_, damaged := errors.AsType[*consumerfilter.Error](err)
 	if corrupt || damaged || errors.Is(err, log.ErrOffsetOutOfRange) || r != nil && r.Offset != offset {
 		return nil, nil
 	}

@@ -1,4 +1,4 @@
-package consumerview
+package consumerfilter
 
 import (
 	"cmp"
@@ -7,7 +7,6 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
-	"github.com/oncelog/oncelog/log"
 )
 
 // Error reports a batch that is damaged, so that some or all of its records cannot be
@@ -23,7 +22,7 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.Err }
 
-// Skipped counts the records that a View has skipped.
+// Skipped counts the records that a Filter has skipped.
 type Skipped struct {
 	Control  int64
 	Aborted  int64
@@ -34,28 +33,34 @@ type Skipped struct {
 // than any batch that a broker accepts.
 const RecordBytesMax = 1 << 30
 
-// View iterates over the records of one partition that a consumer sees, one fetch result
+// Result is what a read of a partition has returned.
+type Result struct {
+	Batches     []byte
+	Aborted     []index.AbortedTxn
+	Next        int64 // the offset to read next
+	IsCommitted bool  // The isolation level is read_committed.
+}
+
+// Filter iterates over the records of one partition that a consumer sees, one fetch result
 // after the other:
 //
-//	for v.Reset(fetched); v.Next(); {
-//		use(v.Record())
+//	for f.Begin(result); f.Next(); {
+//		use(f.Record())
 //	}
-//	err := v.Err()
+//	err := f.Err()
 //
-// The zero value begins at offset 0, at read_uncommitted. A View is not safe for
-// concurrent use.
-type View struct {
-	Isolation log.Isolation // must not change between Reset and the last call of Next
+// The zero value begins at offset 0. A Filter is not safe for concurrent use.
+type Filter struct {
 	// Position is the offset to fetch next. Next sets it to the offset after each record,
 	// and at the end of a result to the offset after the result. A caller that changes
-	// Position must call Reset next.
+	// Position must call Begin next.
 	Position int64
 	Skipped  Skipped
 	// Keep, if it is set, is called before the memory of decompressed records is overwritten or
-	// released. To keep that memory, it returns other records, which the View exchanges with its own.
+	// released. To keep that memory, it returns other records, which the Filter exchanges with its own.
 	Keep func() *batch.Records
 
-	asked int64  // Position at the last Reset
+	asked int64  // Position at the last Begin
 	rest  []byte // batches of the result after batch
 	end   int64  // Position after the result
 	batch batch.Batch
@@ -66,76 +71,78 @@ type View struct {
 	isControl  bool  // of the batch
 	isUnpacked bool  // records has memory for decompressed records
 
-	waiting  []index.AbortedTxn // aborted transactions of the result, by first offset
-	begun    int                // number of aborted transactions that have begun
-	aborting map[int64]struct{} // producers of the aborted transactions that have begun and not ended
+	skipsAborted bool               // Result.IsCommitted
+	waiting      []index.AbortedTxn // aborted transactions of the result, by first offset
+	begun        int                // number of aborted transactions that have begun
+	aborting     map[int64]struct{} // producers of the aborted transactions that have begun and not ended
 }
 
 // Close releases the memory of decompressed records, and keeps no pointer into the result. Next calls it at the end of
-// each result, so that a reader of many partitions does not keep a batch for each. The View can be used again after Reset.
-func (v *View) Close() {
-	if v.isUnpacked {
-		v.offerRecords()
+// each result, so that a reader of many partitions does not keep a batch for each. The Filter can be used again after Begin.
+func (f *Filter) Close() {
+	if f.isUnpacked {
+		f.offerRecords()
 	}
-	v.records.Close()
-	v.left = 0
-	v.isUnpacked = false
-	v.rest, v.batch = nil, nil
+	f.records.Close()
+	f.left = 0
+	f.isUnpacked = false
+	f.rest, f.batch = nil, nil
 }
 
 // offerRecords lets Keep take over the memory of the decompressed records.
-func (v *View) offerRecords() {
-	if v.Keep == nil {
+func (f *Filter) offerRecords() {
+	if f.Keep == nil {
 		return
 	}
-	if other := v.Keep(); other != nil {
-		v.records, *other = *other, v.records
+	if other := f.Keep(); other != nil {
+		f.records, *other = *other, f.records
 	}
 }
 
-// Reset begins with the next fetch result, which must stay open until Next returns false.
-func (v *View) Reset(f *log.Fetched) {
-	v.waiting = append(v.waiting[:0], f.Aborted...)
-	slices.SortStableFunc(v.waiting, func(a, b index.AbortedTxn) int { return cmp.Compare(a.First, b.First) })
-	v.begun = 0
-	clear(v.aborting)
-	v.asked, v.rest, v.end = v.Position, f.Bytes(), f.NextOffset()
-	v.batch, v.left, v.err = nil, 0, nil
+// Begin begins with the next fetch result, whose batches must stay valid until Next returns false.
+func (f *Filter) Begin(r Result) {
+	f.waiting = append(f.waiting[:0], r.Aborted...)
+	slices.SortStableFunc(f.waiting, func(a, b index.AbortedTxn) int { return cmp.Compare(a.First, b.First) })
+	f.skipsAborted = r.IsCommitted
+	f.begun = 0
+	clear(f.aborting)
+	f.asked, f.rest, f.end = f.Position, r.Batches, r.Next
+	f.batch, f.left, f.err = nil, 0, nil
 }
 
 // Next advances to the next record and reports whether there is one. It returns false at
 // the end of the result and at a damaged batch; Err distinguishes the two.
-func (v *View) Next() bool {
-	if v.left <= 1 || v.isControl {
-		return v.search()
+func (f *Filter) Next() bool {
+	if f.left <= 1 || f.isControl {
+		return f.search()
 	}
 	// Most records are in the middle of a batch of data, and follow the one before.
-	v.left--
-	if v.records.Next() && v.Record().Offset >= v.Position {
-		v.Position = v.Record().Offset + 1
+	f.left--
+	if f.records.Next() && f.Record().Offset >= f.Position {
+		f.Position = f.Record().Offset + 1
 		return true
 	}
-	return v.accept() || v.search()
+	return f.accept() || f.search()
 }
 
 // search is Next for any record.
-func (v *View) search() bool {
-	for v.err == nil {
-		if v.left == 0 && len(v.rest) == 0 {
+func (f *Filter) search() bool {
+	for f.err == nil {
+		if f.left == 0 && len(f.rest) == 0 {
 			// Not earlier: within a result the position follows the records.
-			v.Position = v.end
-			v.Close()
+			f.Position = f.end
+			f.Close()
 			return false
 		}
-		if v.left == 0 {
-			v.err = v.beginBatch()
+		if f.left == 0 {
+			f.err = f.beginBatch()
 			continue
 		}
-		v.left--
-		if v.records.Next() && v.left == 0 {
-			v.records.Next() // finds bytes that follow the last record
+		f.left--
+		if f.records.Next() && f.left == 0 {
+			f.records.Next() // finds bytes that follow the last record
 		}
-		if v.accept() {
+		if f.accept() {
 			return true
 		}
 	}
@@ -143,19 +150,19 @@ func (v *View) search() bool {
 }
 
 // accept moves past the record that was just read, and reports whether a consumer sees it.
-func (v *View) accept() bool {
-	switch r := v.Record(); {
-	case v.records.Err() != nil: // then that record is not returned either
-		v.err = &Error{Batch: v.batch.BaseOffset(), Err: v.records.Err()}
-		v.left = 0
-	case r.Offset < v.asked: // the batch begins before the requested offset
-	case r.Offset < v.Position:
-		v.Skipped.Repeated++
-	case v.isControl:
-		v.Skipped.Control++
-		v.Position = r.Offset + 1
+func (f *Filter) accept() bool {
+	switch r := f.Record(); {
+	case f.records.Err() != nil: // then that record is not returned either
+		f.err = &Error{Batch: f.batch.BaseOffset(), Err: f.records.Err()}
+		f.left = 0
+	case r.Offset < f.asked: // the batch begins before the requested offset
+	case r.Offset < f.Position:
+		f.Skipped.Repeated++
+	case f.isControl:
+		f.Skipped.Control++
+		f.Position = r.Offset + 1
 	default:
-		v.Position = r.Offset + 1
+		f.Position = r.Offset + 1
 		return true
 	}
 	return false
@@ -165,116 +172,116 @@ func (v *View) accept() bool {
 // advances Position. It stops after the batch in which the count reaches most. It uses
 // the record counts in the headers, and reads records only of the batch that contains
 // Position and of control batches.
-func (v *View) Count(most int64) (n int64, err error) {
-	for len(v.rest) > 0 && n < most {
-		b, err := batch.Parse(v.rest)
+func (f *Filter) Count(most int64) (n int64, err error) {
+	for len(f.rest) > 0 && n < most {
+		b, err := batch.Parse(f.rest)
 		if err != nil {
-			return n, &Error{Batch: v.Position, Err: err}
+			return n, &Error{Batch: f.Position, Err: err}
 		}
-		v.rest = v.rest[len(b):]
-		aborted, err := v.isAborted(b)
+		f.rest = f.rest[len(b):]
+		aborted, err := f.isAborted(b)
 		if err != nil {
 			return n, err
 		}
 		if !aborted && !b.IsControl() {
-			n += v.wanted(b)
+			n += f.wanted(b)
 		}
-		v.Position = max(v.Position, b.NextOffset())
+		f.Position = max(f.Position, b.NextOffset())
 	}
-	if len(v.rest) == 0 {
-		v.Position = v.end
+	if len(f.rest) == 0 {
+		f.Position = f.end
 	}
 	return n, nil
 }
 
 // NextBatch returns the next batch of the result, or nil at its end, and reports whether its transaction
 // was aborted. Use it instead of Next. It does not change Position.
-func (v *View) NextBatch() (b batch.Batch, aborted bool, err error) {
-	if len(v.rest) == 0 {
+func (f *Filter) NextBatch() (b batch.Batch, aborted bool, err error) {
+	if len(f.rest) == 0 {
 		return nil, false, nil
 	}
-	if b, err = batch.Parse(v.rest); err != nil {
-		return nil, false, &Error{Batch: v.Position, Err: err}
+	if b, err = batch.Parse(f.rest); err != nil {
+		return nil, false, &Error{Batch: f.Position, Err: err}
 	}
-	v.rest = v.rest[len(b):]
-	aborted, err = v.isAborted(b)
+	f.rest = f.rest[len(b):]
+	aborted, err = f.isAborted(b)
 	return b, aborted, err
 }
 
 // Record returns the current record. Its Key, Value and Headers are valid until Next
 // reaches another batch or the end of the result.
-func (v *View) Record() *batch.Record { return v.records.Record() }
+func (f *Filter) Record() *batch.Record { return f.records.Record() }
 
 // Decoder returns what has decoded Record, and the number of bytes that follow its batch in the result.
-func (v *View) Decoder() (_ *batch.Records, following int) { return &v.records, len(v.rest) }
+func (f *Filter) Decoder() (_ *batch.Records, following int) { return &f.records, len(f.rest) }
 
 // Batch returns the batch that contains Record.
-func (v *View) Batch() batch.Batch { return v.batch }
+func (f *Filter) Batch() batch.Batch { return f.batch }
 
 // Err returns an *Error if the iteration ended at a damaged batch, or nil.
-func (v *View) Err() error { return v.err }
+func (f *Filter) Err() error { return f.err }
 
 // beginBatch advances to the next batch, and skips it if its transaction was aborted.
-func (v *View) beginBatch() error {
-	b, err := batch.Parse(v.rest)
+func (f *Filter) beginBatch() error {
+	b, err := batch.Parse(f.rest)
 	if err != nil {
-		return &Error{Batch: v.Position, Err: err}
+		return &Error{Batch: f.Position, Err: err}
 	}
-	v.batch, v.rest = b, v.rest[len(b):]
-	if v.Isolation == log.ReadCommitted {
-		aborted, err := v.isAborted(b)
+	f.batch, f.rest = b, f.rest[len(b):]
+	if f.skipsAborted {
+		aborted, err := f.isAborted(b)
 		if err != nil {
 			return err
 		}
 		if aborted {
-			v.Skipped.Aborted += v.wanted(b)
-			v.Position = b.NextOffset()
+			f.Skipped.Aborted += f.wanted(b)
+			f.Position = b.NextOffset()
 			return nil
 		}
 	}
 	if b.RecordCount() == 0 { // emptied by compaction
 		return nil
 	}
-	v.decode(b)
-	v.left = b.RecordCount()
-	v.isControl = b.IsControl()
+	f.decode(b)
+	f.left = b.RecordCount()
+	f.isControl = b.IsControl()
 	return nil
 }
 
 // isAborted reports whether a consumer at this isolation level skips the whole batch. It
 // updates the set of aborting producers.
-func (v *View) isAborted(b batch.Batch) (bool, error) {
+func (f *Filter) isAborted(b batch.Batch) (bool, error) {
 	id := b.ProducerID()
-	if v.Isolation != log.ReadCommitted || id < 0 {
+	if !f.skipsAborted || id < 0 {
 		return false, nil
 	}
-	for v.begun < len(v.waiting) && v.waiting[v.begun].First <= b.LastOffset() {
-		if v.aborting == nil {
-			v.aborting = map[int64]struct{}{}
+	for f.begun < len(f.waiting) && f.waiting[f.begun].First <= b.LastOffset() {
+		if f.aborting == nil {
+			f.aborting = map[int64]struct{}{}
 		}
-		v.aborting[v.waiting[v.begun].ProducerID] = struct{}{}
-		v.begun++
+		f.aborting[f.waiting[f.begun].ProducerID] = struct{}{}
+		f.begun++
 	}
-	ends, err := v.isAbortMarker(b)
+	ends, err := f.isAbortMarker(b)
 	if ends {
-		delete(v.aborting, id)
+		delete(f.aborting, id)
 		return false, nil
 	}
-	_, aborted := v.aborting[id]
+	_, aborted := f.aborting[id]
 	return b.IsTransactional() && aborted, err
 }
 
 // isAbortMarker reports whether b is an ABORT marker. It reads only the key of the first
 // record.
-func (v *View) isAbortMarker(b batch.Batch) (bool, error) {
+func (f *Filter) isAbortMarker(b batch.Batch) (bool, error) {
 	if !b.IsControl() || b.RecordCount() == 0 {
 		return false, nil
 	}
-	v.decode(b)
-	if !v.records.Next() {
-		return false, &Error{Batch: b.BaseOffset(), Err: v.records.Err()}
+	f.decode(b)
+	if !f.records.Next() {
+		return false, &Error{Batch: b.BaseOffset(), Err: f.records.Err()}
 	}
-	_, kind, err := batch.ReadControl(v.records.Record().Key)
+	_, kind, err := batch.ReadControl(f.records.Record().Key)
 	if err != nil {
 		return false, &Error{Batch: b.BaseOffset(), Err: err}
 	}
@@ -282,32 +289,24 @@ func (v *View) isAbortMarker(b batch.Batch) (bool, error) {
 }
 
 // decode starts the iteration over the records of b.
-func (v *View) decode(b batch.Batch) {
+func (f *Filter) decode(b batch.Batch) {
 	if b.Codec() != batch.CodecNone {
-		v.offerRecords()
-		v.isUnpacked = true
+		f.offerRecords()
+		f.isUnpacked = true
 	}
-	v.records.Limit = RecordBytesMax
-	v.records.Reset(b)
+	f.records.Limit = RecordBytesMax
+	f.records.Reset(b)
 }
 
 // wanted returns the number of records of a batch from the position on.
-func (v *View) wanted(b batch.Batch) (n int64) {
-	if b.BaseOffset() >= v.Position {
+func (f *Filter) wanted(b batch.Batch) (n int64) {
+	if b.BaseOffset() >= f.Position {
 		return max(int64(b.RecordCount()), 0)
 	}
-	for v.decode(b); v.records.Next(); {
-		if v.records.Record().Offset >= v.Position {
+	for f.decode(b); f.records.Next(); {
+		if f.records.Record().Offset >= f.Position {
 			n++
 		}
 	}
 	return n
-}
-
-// End returns the end of the offsets that an isolation level shows.
-func End(f log.Frontiers, i log.Isolation) int64 {
-	if i == log.ReadCommitted {
-		return f.LastStable
-	}
-	return f.HighWatermark
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/partition/consumerfilter"
 	"github.com/oncelog/oncelog/internal/share"
 	"github.com/oncelog/oncelog/internal/store/consumerview"
 	"github.com/oncelog/oncelog/log"
@@ -108,7 +109,7 @@ func (c *Cache) decode(f *log.Fetched) (end int64, err error) {
 	defer v.Close()
 	v.Isolation, v.Position = c.isolation, c.from
 	size, batchEnd := 0, c.from
-	v.Skipped = consumerview.Skipped{}
+	v.Skipped = consumerfilter.Skipped{}
 	for v.Reset(f); v.Next(); {
 		r := v.Record()
 		c.noteRemoved(r.Offset)
@@ -138,7 +139,7 @@ func (c *Cache) noteRemoved(end int64) {
 	if end -= skipped.Control + skipped.Aborted; first < end {
 		c.spans = append(c.spans, share.Span{First: first, Last: end - 1, Removed: true})
 	}
-	*skipped = consumerview.Skipped{}
+	*skipped = consumerfilter.Skipped{}
 }
 
 // keep returns a copy of b in the memory of the cache. Null and empty stay different.

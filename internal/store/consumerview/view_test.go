@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/partition/consumerfilter"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -98,12 +99,12 @@ func TestIsolation(t *testing.T) {
 		from      int64
 		want      []string
 		position  int64
-		left      Skipped
+		left      consumerfilter.Skipped
 	}{
-		{log.ReadUncommitted, 0, []string{"a0", "a1", "b0", "b1", "b2", "c0"}, 9, Skipped{Control: 3}},
-		{log.ReadCommitted, 0, []string{"a0", "a1", "b1", "b2"}, 8, Skipped{Control: 3, Aborted: 1}},
-		{log.ReadCommitted, 1, []string{"a1", "b1", "b2"}, 8, Skipped{Control: 3, Aborted: 1}},
-		{log.ReadCommitted, 5, []string{"b2"}, 8, Skipped{Control: 2}},
+		{log.ReadUncommitted, 0, []string{"a0", "a1", "b0", "b1", "b2", "c0"}, 9, consumerfilter.Skipped{Control: 3}},
+		{log.ReadCommitted, 0, []string{"a0", "a1", "b1", "b2"}, 8, consumerfilter.Skipped{Control: 3, Aborted: 1}},
+		{log.ReadCommitted, 1, []string{"a1", "b1", "b2"}, 8, consumerfilter.Skipped{Control: 3, Aborted: 1}},
+		{log.ReadCommitted, 5, []string{"b2"}, 8, consumerfilter.Skipped{Control: 2}},
 	} {
 		for _, bytes := range []int{1, 200, 1 << 20} {
 			t.Run(fmt.Sprintf("%s/from=%d/bytes=%d", c.isolation, c.from, bytes), func(t *testing.T) {
@@ -145,12 +146,12 @@ func TestNext_InTheMiddleOfABatch(t *testing.T) {
 		becomes   byte
 		want      string
 		position  int64
-		skipped   Skipped
+		skipped   consumerfilter.Skipped
 		isDamaged bool
 	}{
-		{name: "repeated offset", pos: second + offsetDeltaPos, want: "acd", position: 4, skipped: Skipped{Repeated: 1}},
+		{name: "repeated offset", pos: second + offsetDeltaPos, want: "acd", position: 4, skipped: consumerfilter.Skipped{Repeated: 1}},
 		{name: "long key", pos: second + keyLengthPos, becomes: 100, want: "a", position: 1, isDamaged: true},
-		{name: "control", isControl: true, position: 4, skipped: Skipped{Control: 4}},
+		{name: "control", isControl: true, position: 4, skipped: consumerfilter.Skipped{Control: 4}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			d := batch.Draft{BuilderOptions: batch.Plain}
@@ -163,7 +164,8 @@ func TestNext_InTheMiddleOfABatch(t *testing.T) {
 				t.Fatal(err)
 			}
 			b[c.pos] = c.becomes
-			v := View{rest: b, end: 4}
+			var v View
+			v.Begin(consumerfilter.Result{Batches: b, Next: 4})
 			got := ""
 			for v.Next() {
 				got += string(v.Record().Value)

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/store/consumerview"
+	"github.com/oncelog/oncelog/internal/partition/consumerfilter"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -40,7 +40,7 @@ func (c *cursor) moveTo(at located, gaps int64, isUnflushed bool) error {
 	if len(c.batch) > 0 && c.batch.BaseOffset() <= at.offset {
 		c.log, c.gaps = at.log, gaps
 		c.next = c.batch.BaseOffset()
-		c.records.Limit = consumerview.RecordBytesMax
+		c.records.Limit = consumerfilter.RecordBytesMax
 		c.records.Reset(c.batch)
 	}
 	return err
@@ -77,7 +77,7 @@ func (t *Table) readInBatch(at located, q *query) ([]byte, error) {
 		return copyInto(q.room, r.Value), nil
 	}
 	if err := c.records.Err(); err != nil {
-		return nil, readError(at.log, at.offset, &consumerview.Error{Batch: c.batch.BaseOffset(), Err: err})
+		return nil, readError(at.log, at.offset, &consumerfilter.Error{Batch: c.batch.BaseOffset(), Err: err})
 	}
 	if t.registry.o.ReadOnly { // The record that has replaced this one may be beyond the end that the store knows.
 		return nil, fmt.Errorf("the writer has removed offset %d of %s since the read-only store was opened; open the store again", at.offset, at.log.Partition())

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 
+	"github.com/oncelog/oncelog/internal/partition/consumerfilter"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/consumerview"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -127,7 +128,7 @@ func (p *partitionReader) explain(err error) error {
 type batchError struct {
 	file string // of the batch
 	next string // the flags to continue after it
-	err  *consumerview.Error
+	err  *consumerfilter.Error
 }
 
 func (e *batchError) Error() string {
@@ -138,7 +139,7 @@ func (e *batchError) Unwrap() error { return e.err.Err }
 
 // place adds to the error of a batch the file that contains it.
 func (p *partitionReader) place(err error) error {
-	bad, ok := errors.AsType[*consumerview.Error](err)
+	bad, ok := errors.AsType[*consumerfilter.Error](err)
 	if !ok {
 		return err
 	}

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/partition/consumerfilter"
 	"github.com/oncelog/oncelog/internal/partition/segment"
-	"github.com/oncelog/oncelog/internal/store/consumerview"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -20,7 +20,7 @@ func (c *consumer) note(format string, args ...any) {
 
 // reportLeftOut reports how many records were not shown, and why.
 func (c *consumer) reportLeftOut() {
-	var left consumerview.Skipped
+	var left consumerfilter.Skipped
 	for _, p := range c.source.partitions {
 		l := &p.view.Skipped
 		left.Control, left.Aborted, left.Repeated = left.Control+l.Control, left.Aborted+l.Aborted, left.Repeated+l.Repeated
