@@ -2,15 +2,16 @@ package txn_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -25,7 +26,7 @@ var (
 func ExampleOpen() {
 	ctx := context.Background()
 	disk := oncelog.NewMemFS()
-	b := openBroker(ctx, disk)
+	b := openBroker(ctx, disk, orders, invoices)
 
 	// With TV2, each transaction has a new epoch, so the producer continues with the result of End.
 	producer := must(b.coordinator.InitProducerID(ctx, "shop", txn.InitOptions{}))
@@ -38,7 +39,7 @@ func ExampleOpen() {
 	// The power fails. The copy of the disk has only what was synced.
 	afterCrash := disk.CrashClone(oncelog.CrashOptions{})
 	b.close(ctx)
-	b = openBroker(ctx, afterCrash)
+	b = openBroker(ctx, afterCrash, orders, invoices)
 	defer b.close(ctx)
 	fmt.Println("ongoing after the crash:", b.coordinator.Metrics().Ongoing)
 
@@ -47,8 +48,8 @@ func ExampleOpen() {
 	sell(ctx, b, producer, "figs")
 	must(b.coordinator.End(ctx, "shop", producer, txn.EndOptions{Commit: true, TV2: true}))
 
-	printCommitted(b.logs[orders])
-	printCommitted(b.logs[invoices])
+	printCommitted(ctx, b.logs[orders])
+	printCommitted(ctx, b.logs[invoices])
 	// Output:
 	// ongoing after the crash: 1
 	// orders-0 0 apples
@@ -64,38 +65,27 @@ func sell(ctx context.Context, b *broker, producer batch.Producer, fruit string)
 	builder.Reset(nil, batch.BuilderOptions{Producer: producer, BaseSequence: b.sold[producer], Transactional: true})
 	builder.Add(time.Now().UnixMilli(), nil, []byte(fruit))
 	records := must(builder.Finish())
-	must(b.produce(ctx, "shop", orders, records))
-	must(b.produce(ctx, "shop", invoices, records))
+	batches := map[log.TopicPartition]batch.Batch{}
+	for _, tp := range b.partitions {
+		batches[tp] = records
+	}
+	if err := b.produce(ctx, "shop", producer, batches); err != nil {
+		panic(err)
+	}
 	b.sold[producer]++
 }
 
 // printCommitted prints the records of a log, without markers and without ongoing or aborted transactions.
-func printCommitted(l *log.Log) {
-	var records batch.Records
-	defer records.Close()
-	for offset := l.Frontiers().LogStart; offset < l.Frontiers().LastStable; {
-		fetched := must(l.Read(offset, log.ReadOptions{Isolation: log.ReadCommitted}))
-		for b := range fetched.Batches() {
-			aborted := slices.ContainsFunc(fetched.Aborted, func(t index.AbortedTxn) bool {
-				return t.ProducerID == b.ProducerID() && t.First <= b.BaseOffset() && b.BaseOffset() < t.Last
-			})
-			if aborted || b.IsControl() {
-				continue
-			}
-			for records.Reset(b); records.Next(); {
-				if r := records.Record(); r.Offset >= offset { // The first batch may begin earlier.
-					fmt.Println(l.Partition(), r.Offset, string(r.Value))
-				}
-			}
-			must(b, records.Err())
-		}
-		offset = fetched.NextOffset()
-		fetched.Close()
-	}
+func printCommitted(ctx context.Context, l *log.Log) {
+	must(l.Scan(ctx, l.Frontiers().LogStart, func(r *batch.Record) error {
+		fmt.Println(l.Partition(), r.Offset, string(r.Value))
+		return nil
+	}))
 }
 
 // broker implements txn.Participants. Its partitions never change, so it needs no lock.
 type broker struct {
+	partitions  []log.TopicPartition // those to which clients may write
 	logs        map[log.TopicPartition]*log.Log
 	ids         *log.Log // Each offset of this log is a reserved producer id.
 	coordinator *txn.Coordinator
@@ -103,9 +93,9 @@ type broker struct {
 }
 
 // openBroker opens all logs first, because the coordinator recovers their transactions.
-func openBroker(ctx context.Context, disk oncelog.FS) *broker {
-	b := &broker{logs: map[log.TopicPartition]*log.Log{}, sold: map[batch.Producer]int32{}}
-	for _, tp := range []log.TopicPartition{orders, invoices, state} {
+func openBroker(ctx context.Context, disk oncelog.FS, partitions ...log.TopicPartition) *broker {
+	b := &broker{partitions: partitions, logs: map[log.TopicPartition]*log.Log{}, sold: map[batch.Producer]int32{}}
+	for _, tp := range append(partitions, state) {
 		b.logs[tp] = must(log.Open(tp.String(), log.Options{FS: disk}))
 	}
 	b.ids = must(log.Open("ids", log.Options{FS: disk}))
@@ -122,21 +112,43 @@ func (b *broker) close(ctx context.Context) {
 	must(b.ids.Close(ctx))
 }
 
-// produce appends a transactional batch. It gets the guard before it calls the coordinator, so that the log
-// refuses the batch if the transaction ends in between.
-func (b *broker) produce(ctx context.Context, id string, tp log.TopicPartition, records batch.Batch) (log.Appended, error) {
-	l, err := b.Partition(tp)
-	if err != nil {
-		return log.Appended{}, err
+// produce appends the batches of one request to a transaction, and waits for two flushes however many they are. It gets
+// the guards before it calls the coordinator, so that the logs refuse the batches if the transaction ends in between.
+func (b *broker) produce(ctx context.Context, id string, producer batch.Producer, batches map[log.TopicPartition]batch.Batch) error {
+	partitions := slices.Collect(maps.Keys(batches))
+	guards := map[log.TopicPartition]log.Guard{}
+	for tp, records := range batches {
+		if !slices.Contains(b.partitions, tp) || records.Producer() != producer {
+			return fmt.Errorf("%w: the batch for %s", txn.ErrInvalidRequest, tp)
+		}
+		guard, _, err := b.logs[tp].Guard(producer, records.BaseSequence(), true)
+		if err != nil {
+			return err
+		}
+		guards[tp] = guard
 	}
-	guard, first, err := l.Guard(records.Producer(), records.BaseSequence(), true)
-	if err == nil && first {
-		err = b.coordinator.Enlist(ctx, id, records.Producer(), []log.TopicPartition{tp})
+	if err := b.coordinator.Enlist(ctx, id, producer, partitions); err != nil {
+		return err
 	}
-	if err != nil {
-		return log.Appended{}, err
+	for tp, records := range batches {
+		if _, err := b.logs[tp].Append(ctx, records, log.AppendOptions{Guard: guards[tp], NoWait: true}); err != nil {
+			return err
+		}
 	}
-	return l.Append(ctx, records, log.AppendOptions{Guard: guard})
+	return b.sync(ctx, partitions)
+}
+
+// sync syncs logs side by side, so that the caller waits only as long as for the slowest.
+func (b *broker) sync(ctx context.Context, partitions []log.TopicPartition) error {
+	errs := make([]error, len(partitions))
+	var syncing sync.WaitGroup
+	for i, tp := range partitions {
+		if l, ok := b.logs[tp]; ok {
+			syncing.Go(func() { errs[i] = l.Sync(ctx) })
+		}
+	}
+	syncing.Wait()
+	return errors.Join(errs...)
 }
 
 func (b *broker) Partition(tp log.TopicPartition) (*log.Log, error) {
@@ -157,14 +169,7 @@ func (b *broker) OffsetsPartitions() int            { return 1 }
 
 // Barrier syncs the logs, because nothing else orders the writes to separate logs.
 func (b *broker) Barrier(ctx context.Context, set, _ []log.TopicPartition) error {
-	for _, tp := range set {
-		if l, ok := b.logs[tp]; ok {
-			if err := l.Sync(ctx); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
+	return b.sync(ctx, set)
 }
 
 func (b *broker) ReserveIDs(ctx context.Context, n int) (int64, error) {

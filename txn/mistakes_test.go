@@ -93,7 +93,7 @@ func TestAdd_TransactionLog(t *testing.T) {
 }
 
 func TestExample_SellsTwice(t *testing.T) {
-	b := openBroker(t.Context(), oncelog.NewMemFS())
+	b := openBroker(t.Context(), oncelog.NewMemFS(), orders, invoices)
 	defer b.close(t.Context())
 	p := must(b.coordinator.InitProducerID(t.Context(), "shop", txn.InitOptions{}))
 	sell(t.Context(), b, p, "apples")

@@ -151,8 +151,8 @@ type Participants interface {
 	// Barrier orders writes across a crash. A record that is appended after the call, to the transaction log or
 	// to a partition in next, must not survive a crash without the records that were appended to the partitions
 	// in set before the call. If one journal orders all these partitions, Barrier can return at once. With logs
-	// from log.Open, call Sync on each log of set, and skip the partitions that are gone. Barrier must not keep
-	// the slices.
+	// from log.Open, call Sync on the logs of set side by side, and skip the partitions that are gone. Barrier
+	// must not keep the slices.
 	Barrier(ctx context.Context, set, next []log.TopicPartition) error
 	// ReserveIDs durably reserves n consecutive new producer ids, and returns the first. Ids are not negative,
 	// and must never be reserved twice, even after a crash.

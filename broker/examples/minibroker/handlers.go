@@ -39,9 +39,7 @@ func (s session) handle(ctx context.Context, req kmsg.Request) (kmsg.Response, e
 	case *kmsg.AddPartitionsToTxnRequest:
 		return s.addPartitions(ctx, req), nil
 	case *kmsg.EndTxnRequest:
-		producer := batch.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
-		next, err := s.store.Transactions().End(ctx, req.TransactionalID, producer, txn.EndOptions{Commit: req.Commit, TV2: req.Version >= 5})
-		return &kmsg.EndTxnResponse{ErrorCode: codeFor(req, err), ProducerID: next.ID, ProducerEpoch: next.Epoch}, nil
+		return s.endTxn(ctx, req), nil
 	}
 	return nil, errors.ErrUnsupported
 }
@@ -66,7 +64,10 @@ func (s session) topics(requested []kmsg.MetadataRequestTopic) (topics []kmsg.Me
 
 // produce appends all batches without waiting, and then waits for one flush that covers them all.
 func (s session) produce(ctx context.Context, req *kmsg.ProduceRequest) (kmsg.Response, error) {
-	o := oncelog.AppendOptions{NoWait: true, TransactionalID: *cmp.Or(req.TransactionID, new("")), Verify: req.Version < 12}
+	o := oncelog.AppendOptions{NoWait: true, Verify: req.Version < 12}
+	if req.TransactionID != nil {
+		o.TransactionalID = *req.TransactionID
+	}
 	resp := kmsg.NewPtrProduceResponse()
 	var positions []oncelog.Position
 	var answers []*kmsg.ProduceResponseTopicPartition // one for each position
@@ -75,14 +76,15 @@ func (s session) produce(ctx context.Context, req *kmsg.ProduceRequest) (kmsg.Re
 		partitions := make([]kmsg.ProduceResponseTopicPartition, len(t.Partitions))
 		resp.Topics = append(resp.Topics, kmsg.ProduceResponseTopic{Topic: t.Topic, Partitions: partitions})
 		for i, p := range t.Partitions {
-			tp, a := partition(t.Topic, p.Partition), &partitions[i]
+			tp := partition(t.Topic, p.Partition)
 			done, err := s.store.Append(ctx, tp, p.Records, o)
-			a.Default()
-			a.Partition, a.ErrorCode, a.BaseOffset = p.Partition, codeFor(req, err), -1
-			if failed = cmp.Or(failed, err); err == nil {
-				a.BaseOffset, a.LogAppendTime, a.LogStartOffset = done.BaseOffset, done.Timestamp, done.LogStart
-				positions, answers = append(positions, oncelog.Position{TopicPartition: tp, End: done.LastOffset + 1}), append(answers, a)
+			partitions[i] = produceAnswer(req, p.Partition, done, err)
+			if err != nil {
+				failed = err
+				continue
 			}
+			positions = append(positions, oncelog.Position{TopicPartition: tp, End: done.LastOffset + 1})
+			answers = append(answers, &partitions[i])
 		}
 	}
 	if req.Acks == 0 { // The client expects no response, so only a closed connection can report an error.
@@ -94,16 +96,32 @@ func (s session) produce(ctx context.Context, req *kmsg.ProduceRequest) (kmsg.Re
 	return resp, nil
 }
 
-// fetch returns stored batches. The client skips the markers and the aborted transactions.
+func produceAnswer(req *kmsg.ProduceRequest, index int32, done oncelog.Appended, err error) kmsg.ProduceResponseTopicPartition {
+	a := kmsg.NewProduceResponseTopicPartition()
+	a.Partition = index
+	a.ErrorCode = codeFor(req, err)
+	a.BaseOffset = -1
+	if err == nil {
+		a.BaseOffset, a.LogAppendTime, a.LogStartOffset = done.BaseOffset, done.Timestamp, done.LogStart
+	}
+	return a
+}
+
+// fetch waits until there are enough records or the client's time is over, and returns the stored batches.
 func (s session) fetch(ctx context.Context, req *kmsg.FetchRequest) (kmsg.Response, error) {
 	var requests []oncelog.FetchRequest
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			requests = append(requests, oncelog.FetchRequest{TopicPartition: partition(t.Topic, p.Partition), Offset: p.FetchOffset, BytesMax: int(p.PartitionMaxBytes)})
+			tp := partition(t.Topic, p.Partition)
+			requests = append(requests, oncelog.FetchRequest{TopicPartition: tp, Offset: p.FetchOffset, BytesMax: int(p.PartitionMaxBytes)})
 		}
 	}
-	results, err := s.store.Fetch(ctx, requests, oncelog.FetchOptions{Isolation: isolation(req.IsolationLevel), BytesMin: int(req.MinBytes),
-		BytesMax: min(int(req.MaxBytes), 50<<20), WaitMax: time.Duration(req.MaxWaitMillis) * time.Millisecond})
+	results, err := s.store.Fetch(ctx, requests, oncelog.FetchOptions{
+		Isolation: isolation(req.IsolationLevel),
+		BytesMin:  int(req.MinBytes),
+		BytesMax:  min(int(req.MaxBytes), 50<<20),
+		WaitMax:   time.Duration(req.MaxWaitMillis) * time.Millisecond,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -111,21 +129,38 @@ func (s session) fetch(ctx context.Context, req *kmsg.FetchRequest) (kmsg.Respon
 	for _, t := range req.Topics {
 		topic := kmsg.FetchResponseTopic{Topic: t.Topic}
 		for _, r := range results[:len(t.Partitions)] {
-			a := kmsg.NewFetchResponseTopicPartition()
-			a.Partition, a.ErrorCode = r.Index, codeFor(req, r.Err)
-			a.RecordBatches = append([]byte{}, r.Bytes()...) // The result's own bytes are valid only until Close.
-			if r.Err == nil {
-				a.HighWatermark, a.LastStableOffset, a.LogStartOffset = r.HighWatermark, r.LastStable, r.LogStart
-				for _, aborted := range r.Aborted {
-					a.AbortedTransactions = append(a.AbortedTransactions, kmsg.FetchResponseTopicPartitionAbortedTransaction{ProducerID: aborted.ProducerID, FirstOffset: aborted.First})
-				}
-			}
+			topic.Partitions = append(topic.Partitions, fetchAnswer(req, r))
 			r.Close()
-			topic.Partitions = append(topic.Partitions, a)
 		}
-		resp.Topics, results = append(resp.Topics, topic), results[len(t.Partitions):]
+		resp.Topics = append(resp.Topics, topic)
+		results = results[len(t.Partitions):]
 	}
 	return resp, nil
+}
+
+// fetchAnswer has all that the client needs to skip the markers and the aborted transactions.
+func fetchAnswer(req *kmsg.FetchRequest, r oncelog.FetchResult) kmsg.FetchResponseTopicPartition {
+	a := kmsg.NewFetchResponseTopicPartition()
+	a.Partition = r.Index
+	a.ErrorCode = codeFor(req, r.Err)
+	a.RecordBatches = append([]byte{}, r.Bytes()...) // The result's own bytes are valid only until Close.
+	if r.Err != nil {
+		return a
+	}
+	a.HighWatermark, a.LastStableOffset, a.LogStartOffset = r.HighWatermark, r.LastStable, r.LogStart
+	for _, t := range r.Aborted {
+		aborted := kmsg.FetchResponseTopicPartitionAbortedTransaction{ProducerID: t.ProducerID, FirstOffset: t.First}
+		a.AbortedTransactions = append(a.AbortedTransactions, aborted)
+	}
+	return a
+}
+
+// endTxn commits or aborts a transaction, and returns the identity with which its producer continues.
+func (s session) endTxn(ctx context.Context, req *kmsg.EndTxnRequest) kmsg.Response {
+	producer := batch.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
+	o := txn.EndOptions{Commit: req.Commit, TV2: req.Version >= 5}
+	next, err := s.store.Transactions().End(ctx, req.TransactionalID, producer, o)
+	return &kmsg.EndTxnResponse{ErrorCode: codeFor(req, err), ProducerID: next.ID, ProducerEpoch: next.Epoch}
 }
 
 func (s session) listOffsets(req *kmsg.ListOffsetsRequest) kmsg.Response {
