@@ -135,6 +135,7 @@ func (k *clustered) answer(ctx context.Context, from int32, request []byte) ([]b
 	if !a.serves(h.version) || !a.isForwarded() {
 		return nil, fmt.Errorf("%w: version %d of the API %d is not taken from other nodes", errMalformed, h.version, h.key)
 	}
+	labelRequest(h.key)
 	sender := &conn{
 		broker: b, listener: &listener{entrance: &entrance{Listener: Listener{Name: o.Name}, key: o.Listener}},
 		net: forwardedConn{host: o.Host}, ctx: ctx, origin: o, host: o.Host, user: string(o.User),
