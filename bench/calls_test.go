@@ -22,7 +22,7 @@ func TestLoad_CountsWhatEachCallAppends(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			s, err := newLoad(&c, stageAppend, e).run(t.Context(), time.Minute)
+			s, err := newLoad(&c, c.stage(), e).run(t.Context(), time.Minute)
 			if m := e.store.Metrics(); err != nil || s.bytes < c.Bytes || s.ops != m.Appends || s.bytes != m.AppendedBytes {
 				t.Errorf("call %q: counted %d batches of %d bytes, the store %d of %d: %v", call, s.ops, s.bytes, m.Appends, m.AppendedBytes, err)
 			}
@@ -47,7 +47,7 @@ func TestLoad_Compression(t *testing.T) {
 			t.Fatal(err)
 		}
 		e := newEngine(&c, "compression")
-		l := newLoad(&c, stageAppend, e)
+		l := newLoad(&c, c.stage(), e)
 		if err := errors.Join(l.compress(), e.open(t.Context())); err != nil {
 			t.Fatal(err)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/measure/changelog"
+	"github.com/oncelog/oncelog/internal/measure/timeline"
 )
 
 // Units of compaction.
@@ -176,8 +177,11 @@ func (f *changelogFiles) withCopy(ctx context.Context, do func(*oncelog.Store) e
 }
 
 // clean compacts the changelog, which must end with its newest records.
-func (f *changelogFiles) clean(ctx context.Context, s *oncelog.Store) (oncelog.CompactResult, error) {
-	r, err := s.Compact(ctx, changelogPartition, oncelog.CompactOptions{})
+func (f *changelogFiles) clean(ctx context.Context, s *oncelog.Store) (r oncelog.CompactResult, err error) {
+	err = inStage(ctx, f.config.stage(), func() error {
+		r, err = s.Compact(ctx, changelogPartition, oncelog.CompactOptions{})
+		return err
+	})
 	if err == nil && r.RecordsRemoved != f.obsolete {
 		err = fmt.Errorf("compaction removed %d records, and %d are aborted or superseded", r.RecordsRemoved, f.obsolete)
 	}
@@ -188,9 +192,9 @@ func (f *changelogFiles) compact(ctx context.Context) (one sample, err error) {
 	one.ops, one.bytes = int64(f.config.Records), f.size
 	err = f.withCopy(ctx, func(s *oncelog.Store) (err error) {
 		f.memory, err = peakMemory(func() (err error) {
-			processor, begin := ownProcessorTime(), time.Now()
+			processor, begin := timeline.ProcessorTime(), time.Now()
 			f.result, err = f.clean(ctx, s)
-			one.elapsed, f.processor = time.Since(begin), ownProcessorTime()-processor
+			one.elapsed, f.processor = time.Since(begin), timeline.ProcessorTime()-processor
 			one.processor = f.processor
 			return err
 		})

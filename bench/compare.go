@@ -9,6 +9,7 @@ import (
 	"io"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/oncelog/oncelog/internal/basics/textfile"
 )
@@ -78,6 +79,7 @@ func (r *Report) readLine(n int, line []byte) error {
 		if err := json.Unmarshal(line, &one); err != nil {
 			return err
 		}
+		one.Name = strings.Replace(one.Name, "/level=", "/durability=", 1) // Releases up to 0.12.0 saved the other word.
 		r.Results = append(r.Results, one)
 	case "row":
 		var one Row

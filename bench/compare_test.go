@@ -13,7 +13,7 @@ import (
 
 func reportOf(samples ...float64) *Report {
 	n := len(samples)
-	r := Result{Name: "append/level=fsync", Side: "engine", Rounds: n, Metric: MetricMBps, Samples: samples, Measured: spreadOf(samples),
+	r := Result{Name: "append/durability=fsync", Side: "engine", Rounds: n, Metric: MetricMBps, Samples: samples, Measured: spreadOf(samples),
 		Ops: make([]int64, n), Bytes: make([]int64, n), Seconds: make([]float64, n)}
 	for i := range n {
 		r.Ops[i], r.Bytes[i], r.Seconds[i] = 1000, 2_000_000, 0.5
@@ -250,8 +250,8 @@ func TestWriteGo(t *testing.T) {
 goarch: amd64
 pkg: github.com/oncelog/oncelog/bench
 cpu: X
-BenchmarkAppend/level=fsync/side=raw-flush-2	1000	500000 ns/op	4 MB/s	1000 p50-ns/op	3000 p99.9-ns/op
-BenchmarkAppend/level=fsync/side=raw-flush-2	1000	500000 ns/op	4 MB/s	2000 p50-ns/op	4000 p99.9-ns/op
+BenchmarkAppend/durability=fsync/side=raw-flush-2	1000	500000 ns/op	4 MB/s	1000 p50-ns/op	3000 p99.9-ns/op
+BenchmarkAppend/durability=fsync/side=raw-flush-2	1000	500000 ns/op	4 MB/s	2000 p50-ns/op	4000 p99.9-ns/op
 `
 	if text.String() != want {
 		t.Errorf("got\n%s\nwant\n%s", text.String(), want)

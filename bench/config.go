@@ -336,10 +336,10 @@ func (c *Config) reportProgress(format string, args ...any) {
 // name returns the name of a result in the form of Go's benchmarks. It has all settings
 // that can influence the figure.
 func (c *Config) name() string {
-	n := fmt.Sprintf("%s/level=%s/size=%s/batch=%d/writers=%d/partitions=%d/producer=%s/files=%s",
+	n := fmt.Sprintf("%s/durability=%s/size=%s/batch=%d/writers=%d/partitions=%d/producer=%s/files=%s",
 		c.Workload, c.Level, SizeText(int64(c.RecordBytes)), c.RecordsPerBatch, c.Writers, c.Partitions, c.Producer, c.Files)
 	if c.Workload == Offsets {
-		n = fmt.Sprintf("%s/level=%s/groups=%d/writers=%d/partitions=%d/files=%s", c.Workload, c.Level, c.Groups, c.Writers, c.Partitions, c.Files)
+		n = fmt.Sprintf("%s/durability=%s/groups=%d/writers=%d/partitions=%d/files=%s", c.Workload, c.Level, c.Groups, c.Writers, c.Partitions, c.Files)
 	}
 	if c.Workload == Compaction {
 		n = fmt.Sprintf("%s/records=%d/keys=%d/codec=%s/size=%s/batch=%d", c.Workload, c.Records, c.Keys, c.Codec, SizeText(int64(c.RecordBytes)), c.RecordsPerBatch)

@@ -5,7 +5,7 @@ import (
 	"runtime"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"github.com/oncelog/oncelog/internal/measure/timeline"
 )
 
 // Costs of a piece of work besides its time, for each unit of it. The names are those of Go's
@@ -61,7 +61,7 @@ func measureCosts(files *fileCounts, call func() error) (costs, error) {
 			costAllocs: float64(m.Mallocs), costAllocated: float64(m.TotalAlloc),
 			costRead: float64(files.read.Load()), costWritten: float64(files.written.Load()),
 			costCalls: float64(files.calls.Load()), costFlushes: float64(files.flushes.Load()),
-			costProcessor: float64(ownProcessorTime()),
+			costProcessor: float64(timeline.ProcessorTime()),
 		}
 	}
 	held := ownMemory()
@@ -73,15 +73,6 @@ func measureCosts(files *fileCounts, call func() error) (costs, error) {
 		c[m] = after[m] - before[m]
 	}
 	return c, err
-}
-
-// ownProcessorTime returns the processor time of this process.
-func ownProcessorTime() time.Duration {
-	var u unix.Rusage
-	if unix.Getrusage(unix.RUSAGE_SELF, &u) != nil { // impossible with these arguments
-		return 0
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
 // Growth is how a cost grows with the size of the work.

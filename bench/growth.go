@@ -92,7 +92,7 @@ func growthSides(c *Config, dir string) ([]namedSide, []goal) {
 		name := func(n int) string { return fmt.Sprintf("%d %s", n, kind.name) }
 		for i, n := range kind.others {
 			job := &besideOthers{transacting{engine: newEngine(c, filepath.Join(dir, fmt.Sprintf("%s-%d", kind.name, i)))}, n, kind.open}
-			sides = append(sides, namedSide{name: name(n), params: "growth/latency", metric: MetricP50, side: newTurns(c, stageAppend, job)})
+			sides = append(sides, namedSide{name: name(n), params: "growth/latency", metric: MetricP50, side: newTurns(c, c.stage(), job)})
 			if i > 0 {
 				goals = append(goals, goal{id: fmt.Sprintf("growth/%s=%d", kind.name, n), what: fmt.Sprintf("median latency with %d %s", n, kind.what),
 					metric: MetricP50, engine: name(n), reference: name(1), baseline: "only one of them", bound: atMost(1.5)})

@@ -248,7 +248,7 @@ func writtenBytes(c *Config, dir string) *figure {
 			}
 			settle(ctx, bytesWritten)
 			before := bytesWritten()
-			s, err := newLoad(c, stageAppend, e).run(ctx, c.Length)
+			s, err := newLoad(c, c.stage(), e).run(ctx, c.Length)
 			if err != nil || s.bytes == 0 {
 				return 0, err
 			}

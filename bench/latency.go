@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"github.com/oncelog/oncelog/internal/measure/stats"
 )
 
 // latencyMax is the largest latency in a histogram. Longer ones count as latencyMax.
@@ -52,7 +54,8 @@ func (r *recorder) flush() {
 	r.n = 0
 }
 
-// Latency summarises latencies, in microseconds.
+// Latency summarises latencies, in microseconds. For several rounds, each percentile is the median of theirs, and
+// Count and Max are those of all rounds.
 type Latency struct {
 	Count int64   `json:"count"`
 	P50   float64 `json:"p50_us"`
@@ -68,4 +71,35 @@ func latencyOf(h *hdrhistogram.Histogram) *Latency {
 	}
 	at := func(percent float64) float64 { return float64(h.ValueAtPercentile(percent)) / 1e3 }
 	return &Latency{Count: h.TotalCount(), P50: at(50), P99: at(99), P999: at(99.9), Max: float64(h.Max()) / 1e3}
+}
+
+// SetLatencies sets all latencies of a result from a histogram for each round, with values in ns. It sets none if the
+// histograms are all nil or empty.
+func (r *Result) SetLatencies(rounds []*hdrhistogram.Histogram) {
+	var all Latency
+	for _, h := range rounds {
+		if one := latencyOf(h); one != nil {
+			all.Count += one.Count
+			all.Max = max(all.Max, one.Max)
+		}
+	}
+	if all.Count == 0 {
+		return
+	}
+	at := func(percent float64) []float64 {
+		each := make([]float64, len(rounds))
+		for i, h := range rounds {
+			if h != nil {
+				each[i] = float64(h.ValueAtPercentile(percent)) / 1e3
+			}
+		}
+		return each
+	}
+	r.P50, r.P99, r.P999 = at(50), at(99), at(99.9)
+	all.P50, all.P99, all.P999 = stats.Median(r.P50), stats.Median(r.P99), stats.Median(r.P999)
+	r.Latency = &all
+	r.Percentiles = map[float64]float64{}
+	for _, percent := range []float64{50, 75, 90, 95, 99, 99.5, 99.9, 99.95, 99.99} {
+		r.Percentiles[percent] = stats.Median(at(percent))
+	}
 }

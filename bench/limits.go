@@ -54,7 +54,7 @@ func memoryLimits(c *Config, dir string) (Config, []namedSide, []goal) {
 	g.omitsBuilding = true
 	in := func(name string) string { return filepath.Join(dir, name) }
 	side := func(name string, s sink) namedSide {
-		return namedSide{name: name, params: "limits/memory/size=" + SizeText(int64(g.RecordBytes)), metric: MetricMBps, side: newLoad(&g, name, s)}
+		return namedSide{name: name, params: "limits/memory/size=" + SizeText(int64(g.RecordBytes)), metric: MetricMBps, side: newLoad(&g, g.stageOf(name), s)}
 	}
 	sides := []namedSide{
 		side("floor", newFloor(in("floor"), false)),
@@ -74,7 +74,7 @@ func flushLimits(c *Config, dir string) (Config, []namedSide, []goal) {
 	g.Writers = 1
 	in := func(name string) string { return filepath.Join(dir, name) }
 	side := func(name string, s sink) namedSide {
-		return namedSide{name: name, params: "limits/flush/size=" + SizeText(int64(g.RecordBytes)), metric: MetricP50, side: newLoad(&g, name, s)}
+		return namedSide{name: name, params: "limits/flush/size=" + SizeText(int64(g.RecordBytes)), metric: MetricP50, side: newLoad(&g, g.stageOf(name), s)}
 	}
 	sides := []namedSide{
 		side("raw flush", &rawFlush{rawFile: rawFile{name: in("written"), state: Written}}),
@@ -93,7 +93,7 @@ func sharedLimits(c *Config, dir string) (Config, []namedSide, []goal) {
 	}
 	in := func(name string) string { return filepath.Join(dir, name) }
 	side := func(name string, s sink) namedSide {
-		return namedSide{name: name, params: g.name(), metric: MetricOps, side: newLoad(&g, name, s)}
+		return namedSide{name: name, params: g.name(), metric: MetricOps, side: newLoad(&g, g.stageOf(name), s)}
 	}
 	sides := []namedSide{
 		side("raw group commit", &groupCommit{rawFile: rawFile{name: in("shared"), state: Written}}),

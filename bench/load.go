@@ -91,7 +91,7 @@ func (l *load) prepare(ctx context.Context) error {
 	// The first append of each writer creates files, which can take as long as the whole
 	// warm-up. Run it separately.
 	_, err := l.run(ctx, 1)
-	if l.stage == stageAppend && l.config.Length > settledAfter { // shorter rounds are tests
+	if l.stage == l.config.stage() && l.config.Length > settledAfter { // shorter rounds are tests
 		settle(ctx, bytesWritten)
 	}
 	if err == nil && l.config.Warmup > 0 {
@@ -129,7 +129,7 @@ func (l *load) run(ctx context.Context, length time.Duration) (sample, error) {
 	stop := l.flushBeside(ctx, cancel)
 	workers := newWorkers(l.config, l.config.Timed)
 	var running sync.WaitGroup
-	processor, start := ownProcessorTime(), time.Now()
+	processor, start := timeline.ProcessorTime(), time.Now()
 	for i := range workers {
 		w := &workers[i]
 		w.load, w.deadline = l, start.Add(length)
@@ -143,7 +143,7 @@ func (l *load) run(ctx context.Context, length time.Duration) (sample, error) {
 		})
 	}
 	l.config.meter.During(running.Wait)
-	processor = ownProcessorTime() - processor
+	processor = timeline.ProcessorTime() - processor
 	err := context.Cause(ctx)
 	stop()
 	l.last = sumUp(workers)

@@ -47,6 +47,14 @@ func (m Machine) Processor() string {
 	return m.CPU + " (" + m.CPUGeneration + ")"
 }
 
+// Warning returns a sentence if the file system makes figures with fsync durability meaningless, and otherwise "".
+func (m Machine) Warning() string {
+	if m.FileSystem != "tmpfs" && m.FileSystem != "ramfs" {
+		return ""
+	}
+	return "The files were in memory (" + m.FileSystem + "), so nothing was flushed to a disk, not even with fsync durability."
+}
+
 // ThisMachine describes this machine. It measures about 100 flushes in the workspace.
 func ThisMachine(ctx context.Context, w *Workspace) (Machine, error) {
 	cpuinfo := readText("/proc/cpuinfo")
@@ -153,7 +161,7 @@ func (m *Machine) describeDevice(path string, major, minor uint32) {
 const machineFlushes = 100
 
 func (m *Machine) measureFlush(ctx context.Context, w *Workspace) error {
-	dir, err := w.trial()
+	dir, err := w.NewDir()
 	if err != nil {
 		return err
 	}

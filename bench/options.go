@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// The name of a result is the kind of work, followed by its options, as in "append/level=os/direct".
+// The name of a result is the kind of work, followed by its options, as in "append/durability=os/direct".
 // Reports of all releases have such names, so this file reads the options from them. A comparison uses
 // them to pair the results of two runs, and a page to find the axis of a series.
 
@@ -21,7 +21,7 @@ type options []option
 var switches = []string{"direct", "timed", "offsets"}
 
 // flagNames has the options whose flag is spelled differently from the name of a result.
-var flagNames = map[string]string{"level": "durability", "flush": "flush-every", "codec": "compression"}
+var flagNames = map[string]string{"flush": "flush-every", "codec": "compression"}
 
 // splitName returns the kind of work and the options in the name of a result.
 func splitName(name string) (work string, found options) {

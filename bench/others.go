@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/oncelog/oncelog/internal/measure/timeline"
 )
 
 // BusyShare is the share of the processors that other programs may use during a round. Above
@@ -25,7 +27,7 @@ type processors struct {
 
 func processorsNow() processors {
 	busy := allowedBusyTime(readText("/proc/stat"), readText("/proc/self/status"), runtime.NumCPU())
-	return processors{busy: busy, own: ownProcessorTime() + childrenProcessorTime(), at: time.Now()}
+	return processors{busy: busy, own: timeline.ProcessorTime() + childrenProcessorTime(), at: time.Now()}
 }
 
 // tick is the unit of /proc/stat.

@@ -161,7 +161,7 @@ func (v *pageView) Title() string {
 
 // machineFacts describes the machine and the program of a report.
 func machineFacts(r *Report) []fact {
-	if r.Profile == ServerProfile {
+	if r.Profile == ServerProfile || r.Broker != nil {
 		return brokerFacts(r)
 	}
 	m := &r.Machine

@@ -32,6 +32,9 @@ func whoText(r *Result) string {
 	if r.Config.Level == levelMemory {
 		return sideText(r.Side) + " (memory)"
 	}
+	if r.Config.Workload == Pipeline && r.Side == "engine" {
+		return "the loop by hand"
+	}
 	return sideText(r.Side)
 }
 
@@ -44,7 +47,7 @@ func describe(name string, c *Config) string {
 		return name
 	}
 	if c == nil || c.Workload == "" || !strings.HasPrefix(name, string(c.Workload)+"/") && !strings.HasPrefix(name, "peers/") {
-		return strings.NewReplacer("/level=", ", durability=", "/", ", ").Replace(name)
+		return strings.ReplaceAll(name, "/", ", ")
 	}
 	level := c.Level
 	if level == levelMemory { // beside others at that level
@@ -70,6 +73,7 @@ func describe(name string, c *Config) string {
 	add(c.Partitions > 1, counted(c.Partitions, "partition"))
 	add(c.RecordBytes > 0 && c.Workload != Offsets, recordsText(c.RecordBytes))
 	add(c.RecordsPerBatch > 1, fmt.Sprintf("%d records per %s", c.RecordsPerBatch, batch))
+	add(strings.HasPrefix(name, string(Read)+"/"), "reads of "+about(readBytes))
 	add(c.Call == CallAll, "16 batches per call")
 	add(c.Call == CallDraft, "built in place")
 	add(c.Burst > 0, "in bursts")
@@ -93,7 +97,7 @@ func describe(name string, c *Config) string {
 }
 
 // What returns what the result is about, in words.
-func (r *Result) What() string { return describe(r.Name, &r.Config) }
+func (r *Result) What() string { return cmp.Or(r.Title, describe(r.Name, &r.Config)) }
 
 // Who returns the name of the side as a page shows it.
 func (r *Result) Who() string { return whoText(r) }

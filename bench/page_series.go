@@ -26,7 +26,7 @@ func seriesCharts(r *Report) (charts []chart) {
 // resultsByWork returns the kinds of work in a report, and the results of each. It returns none for a suite, whose trials
 // are no series.
 func resultsByWork(r *Report) (works []string, byWork map[string][]seriesResult) {
-	if r.Profile != "" && r.Profile != ServerProfile {
+	if r.Profile != "" && r.Profile != ServerProfile && r.Profile != FileProfile {
 		return nil, nil
 	}
 	byWork = map[string][]seriesResult{}

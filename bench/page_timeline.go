@@ -12,17 +12,31 @@ func timeCharts(r *Report) (charts []chart) {
 	for i := range r.Results {
 		one := &r.Results[i]
 		over := chart{X: "seconds", linearX: true, xText: func(v float64) string { return fmt.Sprint(int(v)) }}
-		rate, latency := over, over
-		rate.Title, rate.yText = "throughput: "+one.What(), func(v float64) string { return figureText(MetricOps, v) }
-		latency.Title, latency.yText, latency.logY = "latency: "+one.What(), durationText, true
+		what := one.What()
+		if r.Profile == FileProfile {
+			what = one.Who() + " of " + what
+		}
+		rate, latency, backlog, cores := over, over, over, over
+		rate.Title, rate.yText = "throughput: "+what, func(v float64) string { return figureText(MetricOps, v) }
+		latency.Title, latency.yText, latency.logY = "latency: "+what, durationText, true
+		backlog.Title, backlog.yText = "backlog in records: "+one.What(), thousands
+		cores.Title, cores.yText = "busy cores: "+one.What(), digits
 		for _, s := range one.Timeline {
-			rate.addPoint(one.Who(), true, pointAt(float64(s.Number), s.Rate))
+			x := float64(s.Number)
+			rate.addPoint(one.Who(), true, pointAt(x, s.Rate))
 			if s.P99 > 0 {
-				latency.addPoint("p99", true, pointAt(float64(s.Number), s.P99))
-				latency.addPoint("longest", false, pointAt(float64(s.Number), max(s.Max, s.P99)))
+				latency.addPoint("p99", true, pointAt(x, s.P99))
+				latency.addPoint("longest", false, pointAt(x, max(s.Max, s.P99)))
+			}
+			if s.P50 > 0 {
+				latency.addPoint("p50", false, pointAt(x, s.P50))
+			}
+			if s.Cores > 0 {
+				backlog.addPoint("backlog", true, pointAt(x, float64(s.Backlog)))
+				cores.addPoint("this process", true, pointAt(x, s.Cores))
 			}
 		}
-		charts = append(charts, rate, latency)
+		charts = append(charts, rate, latency, backlog, cores)
 	}
 	return finishCharts(charts)
 }

@@ -36,7 +36,8 @@ func pipelineTrials(s *scale) (trials []trial) {
 }
 
 // pipeline measures the loop by hand and RunPipeline in alternating rounds. Without goals, the rows compare each with
-// its limits, and RunPipeline with the loop. The results begin with the loop, which is the side that has a timeline.
+// its limits, and RunPipeline with the loop. The loop runs first, because the first side has the timeline. The results
+// begin with RunPipeline, which is what a program should use.
 func (r *Report) pipeline(ctx context.Context, c *Config, dir string, goals []goal) error {
 	loop, run := c.loopSides(dir), c.runSides(dir)
 	if goals == nil {
@@ -49,7 +50,12 @@ func (r *Report) pipeline(ctx context.Context, c *Config, dir string, goals []go
 			run = slices.Insert(run, 1, namedSide{name: reuseSide, params: run[0].params, metric: MetricRecords, side: reusing})
 		}
 	}
-	return r.runRounds(ctx, c, goals, append(loop, run...)...)
+	earlier := len(r.Results)
+	err := r.runRounds(ctx, c, goals, append(loop, run...)...)
+	if added := r.Results[earlier:]; len(added) > len(loop) {
+		copy(added, slices.Concat(added[len(loop):], added[:len(loop)]))
+	}
+	return err
 }
 
 // runSides returns RunPipeline in a store of its own, and then its limits, which repeat each of its rounds.
@@ -78,7 +84,7 @@ func (c *Config) loopSides(dir string) []namedSide {
 		}
 		return namedSide{name: name, params: c.name(), metric: MetricRecords, side: t}
 	}
-	sides := []namedSide{side("engine", stageAppend, &pipeline{engine: newEngine(c, dir)})}
+	sides := []namedSide{side("engine", c.stage(), &pipeline{engine: newEngine(c, dir)})}
 	if !c.Limits {
 		return sides
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/measure/timeline"
 )
 
 const (
@@ -128,12 +129,12 @@ func (p *pipelineRun) run(ctx context.Context, length time.Duration) error {
 	before := store.Transactions().Metrics().Committed
 	p.last = runTotals{}
 	for p.last.calls < callsMax && p.last.elapsed < length {
-		processor, start := ownProcessorTime(), time.Now()
+		processor, start := timeline.ProcessorTime(), time.Now()
 		if err := p.call(ctx); err != nil {
 			return err
 		}
 		p.last.elapsed += time.Since(start)
-		p.last.processor += ownProcessorTime() - processor
+		p.last.processor += timeline.ProcessorTime() - processor
 		p.last.calls++
 		if err := p.rewind(ctx); err != nil {
 			return err

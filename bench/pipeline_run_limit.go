@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/measure/timeline"
 )
 
 const (
@@ -79,14 +80,14 @@ func (r *rawRun) run(ctx context.Context) (sample, error) {
 	each := (c.runRecords() + size - 1) / size
 	done := runTotals{calls: r.model.calls, transactions: r.model.calls * int64(c.runWorkers()) * each}
 	var err error
-	processor, start := ownProcessorTime(), time.Now()
+	processor, start := timeline.ProcessorTime(), time.Now()
 	pprof.Do(ctx, pprof.Labels("stage", r.stage), func(ctx context.Context) {
 		for n := int64(0); n < done.calls && err == nil; n++ {
 			err = cmp.Or(r.call(ctx, size), ctx.Err())
 		}
 	})
 	done.elapsed = time.Since(start)
-	done.processor = ownProcessorTime() - processor
+	done.processor = timeline.ProcessorTime() - processor
 	return done.sample(c), errors.Join(err, r.sink.drain(ctx))
 }
 

@@ -27,8 +27,8 @@ func TestPipeline_TreatsAllSidesAlike(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sides := []string{"engine", "raw pipeline", "raw pipeline kept", "RunPipeline", "RunPipeline with ReuseRecords",
-		"raw overlapped pipeline", "raw overlapped pipeline kept"}
+	sides := []string{"RunPipeline", "RunPipeline with ReuseRecords", "raw overlapped pipeline", "raw overlapped pipeline kept",
+		"engine", "raw pipeline", "raw pipeline kept"}
 	if got := sidesOf(r); !slices.Equal(got, sides) {
 		t.Fatalf("the sides are %q, want %q", got, sides)
 	}

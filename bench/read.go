@@ -15,6 +15,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/measure/timeline"
 )
 
 // readBytes is the size of one read.
@@ -33,7 +34,7 @@ func (r *reading) read(ctx context.Context, length time.Duration) (sample, error
 	samples := make([]sample, r.config.Writers)
 	errs := make([]error, r.config.Writers)
 	var running sync.WaitGroup
-	processor, start := ownProcessorTime(), time.Now()
+	processor, start := timeline.ProcessorTime(), time.Now()
 	for i := range samples {
 		running.Go(func() {
 			labels := pprof.Labels("stage", r.stage, "partition", strconv.Itoa(i%r.config.Partitions))
@@ -49,7 +50,7 @@ func (r *reading) read(ctx context.Context, length time.Duration) (sample, error
 		})
 	}
 	r.config.meter.During(running.Wait)
-	sum := sample{elapsed: time.Since(start), processor: ownProcessorTime() - processor}
+	sum := sample{elapsed: time.Since(start), processor: timeline.ProcessorTime() - processor}
 	for _, s := range samples {
 		sum.ops, sum.bytes = sum.ops+s.ops, sum.bytes+s.bytes
 	}

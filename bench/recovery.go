@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/measure/timeline"
 )
 
 // Files in the data directory for appends that are not yet in their segments.
@@ -191,12 +192,12 @@ func (o *reopening) round(ctx context.Context) (s sample, err error) {
 			return s, err
 		}
 	}
-	processor, start := ownProcessorTime(), time.Now()
+	processor, start := timeline.ProcessorTime(), time.Now()
 	if err := e.reopen(ctx); err != nil {
 		return s, err
 	}
 	s.ops, s.elapsed = 1, time.Since(start)
-	s.processor = ownProcessorTime() - processor
+	s.processor = timeline.ProcessorTime() - processor
 	err = errors.Join(e.checkPartitions(), e.store.Close(context.Background()))
 	return s, errors.Join(err, os.RemoveAll(dir))
 }
@@ -278,7 +279,7 @@ func (w *rewriting) round(context.Context) (s sample, err error) {
 		}
 	}
 	buffer := w.buffer
-	processor, start := ownProcessorTime(), time.Now()
+	processor, start := timeline.ProcessorTime(), time.Now()
 	for pos := int64(0); ; {
 		n, err := w.file.ReadAt(buffer, pos)
 		if err != nil && err != io.EOF {
@@ -299,7 +300,7 @@ func (w *rewriting) round(context.Context) (s sample, err error) {
 	}
 	err = datasync(w.file)
 	s.ops, s.elapsed = 1, time.Since(start)
-	s.processor = ownProcessorTime() - processor
+	s.processor = timeline.ProcessorTime() - processor
 	return s, err
 }
 

@@ -8,8 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/HdrHistogram/hdrhistogram-go"
+
 	"github.com/oncelog/oncelog/internal/measure/stats"
-	"github.com/oncelog/oncelog/internal/measure/timeline"
 )
 
 // Format is the version of a Report as JSON.
@@ -19,7 +20,7 @@ const Format = 1
 // or comparison.
 type Report struct {
 	Started     time.Time
-	Profile     string // of a suite; ScaleProfile; ServerProfile; "": a single workload
+	Profile     string // of a suite; ScaleProfile; ServerProfile; FileProfile; "": a single workload
 	Engine      string // version of the program, if the caller sets it
 	Machine     Machine
 	Results     []Result
@@ -44,6 +45,9 @@ const (
 // ServerProfile is the profile of a report on a running broker.
 const ServerProfile = "server"
 
+// FileProfile is the profile of a report on workload files, in this process or on a running broker.
+const FileProfile = "workload"
+
 // Broker describes the running broker of a report.
 type Broker struct {
 	Address  string `json:"address"`  // HOST:PORT as the client was given it, or several with commas
@@ -62,8 +66,9 @@ func (r *Report) Others() float64 {
 
 // Result has the rounds of one side.
 type Result struct {
-	Name     string    `json:"name"` // in the form of Go's benchmarks, without the prefix "Benchmark"
-	Side     string    `json:"side"` // engine, or a reference
+	Name     string    `json:"name"`            // in the form of Go's benchmarks, without the prefix "Benchmark"
+	Title    string    `json:"title,omitempty"` // describes the work, if its name does not
+	Side     string    `json:"side"`            // engine, or a reference
 	Config   Config    `json:"config"`
 	Rounds   int       `json:"rounds"`
 	Metric   Metric    `json:"metric"` // unit of the next two fields
@@ -72,7 +77,7 @@ type Result struct {
 	Ops      []int64   `json:"ops"`   // of each round
 	Bytes    []int64   `json:"bytes"` // of each round, before compression
 	Seconds  []float64 `json:"seconds"`
-	Latency  *Latency  `json:"latency,omitempty"` // over all rounds
+	Latency  *Latency  `json:"latency,omitempty"`
 	P50      []float64 `json:"p50_us,omitempty"`  // of each round
 	P99      []float64 `json:"p99_us,omitempty"`  // of each round
 	P999     []float64 `json:"p999_us,omitempty"` // of each round
@@ -87,19 +92,24 @@ type Result struct {
 	Costs       map[Metric][]float64 `json:"costs,omitempty"`
 	Interrupted bool                 `json:"interrupted"`
 
-	// These two are for a page, and are not saved. Timeline has each second of the engine's rounds, if Run has planned
-	// at least ten seconds for them. Percentiles has the latency in µs by percentile, over all rounds.
-	Timeline    []Second            `json:"-"`
+	// Timeline has each second of a workload file, or of the engine's rounds if Run has planned at least ten seconds for them.
+	Timeline []Second `json:"timeline,omitempty"`
+	// Percentiles has the latency in µs by percentile, as the median of the rounds. It is for a page, and is not saved.
 	Percentiles map[float64]float64 `json:"-"`
 }
 
 // Second has the figures of one second of a long run.
 type Second struct {
-	Number int     // from 1; only the time of the engine's rounds counts
-	Rate   float64 // operations per second
-	MBps   float64
-	P99    float64 // latency in µs; 0: no operation has ended, or none was timed
-	Max    float64 // the longest latency, likewise
+	Number int     `json:"second"` // from 1; only the time of the engine's rounds counts
+	Rate   float64 `json:"rate"`   // operations per second
+	MBps   float64 `json:"mb_per_s"`
+	P99    float64 `json:"p99_us"` // latency in µs; 0: no operation has ended, or none was timed
+	Max    float64 `json:"max_us"` // the longest latency, likewise
+	P50    float64 `json:"p50_us"`
+
+	// Only the producers of a workload file have these two.
+	Backlog int64   `json:"backlog,omitempty"` // records that the consumer groups lack together
+	Cores   float64 `json:"cores,omitempty"`   // the processor time of the process, in seconds
 }
 
 // Cost returns the median of one of the Costs, for each operation.
@@ -172,7 +182,9 @@ func (r *Report) add(c *Config, all []series, interrupted bool) {
 			Samples: s.values(s.metric), Seconds: s.values(MetricSeconds), Interrupted: interrupted, Timeline: s.seconds,
 		}
 		result.Measured = spreadOf(result.Samples)
+		var latencies []*hdrhistogram.Histogram
 		for _, one := range s.samples {
+			latencies = append(latencies, one.latency)
 			result.Ops, result.Bytes = append(result.Ops, one.ops), append(result.Bytes, one.bytes)
 			result.Others = append(result.Others, one.others)
 			if one.compressed > 0 {
@@ -180,15 +192,7 @@ func (r *Report) add(c *Config, all []series, interrupted bool) {
 			}
 		}
 		result.Costs = processorCosts(s.samples)
-		if s.samples[0].latency != nil {
-			result.P50, result.P99, result.P999 = s.values(MetricP50), s.values(MetricP99), s.values(MetricP999)
-			merged := newHistogram()
-			for _, one := range s.samples {
-				merged.Merge(one.latency)
-			}
-			result.Latency = latencyOf(merged)
-			result.Percentiles = timeline.Percentiles(func(percent float64) float64 { return float64(merged.ValueAtPercentile(percent)) / 1e3 })
-		}
+		result.SetLatencies(latencies)
 		r.Results = append(r.Results, result)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"runtime/pprof"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/units"
@@ -42,7 +43,7 @@ func Run(ctx context.Context, w *Workspace, c Config) (*Report, error) {
 
 // run adds the results of a workload and the rows of the goals.
 func (r *Report) run(ctx context.Context, w *Workspace, c *Config, goals []goal) error {
-	dir, err := w.trial()
+	dir, err := w.NewDir()
 	if err != nil {
 		return err
 	}
@@ -99,12 +100,25 @@ func (r *Report) runRounds(ctx context.Context, c *Config, goals []goal, sides .
 	return err
 }
 
-// Labels in profiles: of goroutines that append to the engine, and of those that the
-// engine starts.
-const (
-	stageAppend = "append"
-	stageEngine = "engine"
-)
+// stageEngine is the label in profiles of the goroutines that the engine starts.
+const stageEngine = "engine"
+
+// stage returns the label in profiles of the goroutines that do the workload with the engine.
+func (c *Config) stage() string { return string(c.Workload) }
+
+// stageOf returns the label of a side, which for a reference is its name.
+func (c *Config) stageOf(side string) string {
+	if side == "engine" {
+		return c.stage()
+	}
+	return side
+}
+
+// inStage calls work with a label for profiles.
+func inStage(ctx context.Context, stage string, work func() error) (err error) {
+	pprof.Do(ctx, pprof.Labels("stage", stage), func(context.Context) { err = work() })
+	return err
+}
 
 // appendSides returns the engine and the references for appends.
 func (c *Config) appendSides(dir string) []namedSide {
@@ -119,7 +133,7 @@ func (c *Config) appendSides(dir string) []namedSide {
 		return namedSide{name: name, params: c.name(), metric: metric, side: newLoad(c, name, s)}
 	}
 	e := newEngine(c, dir)
-	sides := []namedSide{{name: "engine", params: c.name(), metric: metric, side: newLoad(c, stageAppend, e)}}
+	sides := []namedSide{{name: "engine", params: c.name(), metric: metric, side: newLoad(c, c.stage(), e)}}
 	sides = c.withSerial(e, sides)
 	if !c.Limits {
 		return sides
@@ -166,9 +180,9 @@ func (c *Config) readSides(dir string) []namedSide {
 // dedupSides returns three sides: many producers in turn, one producer, and duplicates
 // only.
 func (c *Config) dedupSides(dir string) []namedSide {
-	one, many, again := newLoad(c, "one", newEngine(c, filepath.Join(dir, "one"))),
-		newLoad(c, "many", newEngine(c, filepath.Join(dir, "many"))),
-		newLoad(c, "duplicates", newEngine(c, filepath.Join(dir, "again")))
+	one, many, again := newLoad(c, "dedup of one producer", newEngine(c, filepath.Join(dir, "one"))),
+		newLoad(c, c.stage(), newEngine(c, filepath.Join(dir, "many"))),
+		newLoad(c, "dedup of duplicates", newEngine(c, filepath.Join(dir, "again")))
 	for _, l := range []*load{many, again} {
 		for w := range l.sources {
 			for _, s := range l.sources[w] {

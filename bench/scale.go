@@ -134,7 +134,7 @@ func Scale(ctx context.Context, w *Workspace, c ScaleConfig) (*Report, error) {
 	if r.Machine, err = ThisMachine(ctx, w); err != nil {
 		return r, err
 	}
-	m := &scaleMeter{config: &c, workspace: w, results: map[string]map[int]*Result{}}
+	m := &scaleMeter{labels: ctx, config: &c, workspace: w, results: map[string]map[int]*Result{}}
 	for range max(c.Rounds, 1) {
 		for i := range found {
 			if err == nil {
@@ -157,6 +157,7 @@ func Scale(ctx context.Context, w *Workspace, c ScaleConfig) (*Report, error) {
 
 // scaleMeter measures works and collects their costs.
 type scaleMeter struct {
+	labels    context.Context // has the labels for profiles that apply between the works
 	config    *ScaleConfig
 	workspace *Workspace
 	results   map[string]map[int]*Result // by work and size
@@ -169,7 +170,7 @@ type scaleMeter struct {
 // directory returns a new directory for a store.
 func (m *scaleMeter) directory() (string, error) {
 	if m.dir == "" {
-		dir, err := m.workspace.trial()
+		dir, err := m.workspace.NewDir()
 		if err != nil {
 			return "", err
 		}
@@ -212,7 +213,11 @@ func (m *scaleMeter) measure(work string, n, units int, call func() error) error
 		m.config.Progress(fmt.Sprintf("scale: %s: %d", work, n))
 	}
 	before := processorsNow()
-	c, err := measureCosts(m.files.fileCounts, call)
+	var c costs
+	err := inStage(m.labels, work, func() (err error) {
+		c, err = measureCosts(m.files.fileCounts, call)
+		return err
+	})
 	if err != nil {
 		return fmt.Errorf("%s, size %d: %w", work, n, err)
 	}

@@ -60,7 +60,7 @@ func TestScale_Growth(t *testing.T) {
 // TestScale_NoticesQuadratic checks that work whose costs grow with the square of its size is
 // reported, for each cost that is counted.
 func TestScale_NoticesQuadratic(t *testing.T) {
-	m := &scaleMeter{config: &ScaleConfig{}, workspace: workspace(t), results: map[string]map[int]*Result{}}
+	m := &scaleMeter{labels: t.Context(), config: &ScaleConfig{}, workspace: workspace(t), results: map[string]map[int]*Result{}}
 	dir, err := m.directory()
 	if err != nil {
 		t.Fatal(err)

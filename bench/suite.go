@@ -302,7 +302,7 @@ func (r *Report) trial(ctx context.Context, w *Workspace, t *trial) error {
 	if t.sides == nil {
 		return errors.Join(r.run(ctx, w, &t.config, t.goals), w.removeTrials())
 	}
-	dir, err := w.trial()
+	dir, err := w.NewDir()
 	if err != nil {
 		return err
 	}

@@ -69,7 +69,7 @@ type transacting struct {
 
 // side returns the side that runs the job. Its rounds also set t.records and t.flushes.
 func (t *transacting) side() *turns {
-	s := newTurns(t.engine.config, stageAppend, t)
+	s := newTurns(t.engine.config, t.engine.config.stage(), t)
 	s.measured = func() func(*sample) {
 		before := t.deviceFlushes()
 		return func(s *sample) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/measure/timeline"
 )
 
 // job is an operation that writers repeat, such as a transaction. once is called
@@ -47,7 +48,7 @@ func (t *turns) prepare(ctx context.Context) error {
 	// The first operation creates files, which can take as long as the whole warm-up. Run
 	// it separately.
 	_, err := t.run(ctx, 1)
-	if t.stage == stageAppend && t.config.Length > settledAfter { // shorter rounds are tests
+	if t.stage == t.config.stage() && t.config.Length > settledAfter { // shorter rounds are tests
 		settle(ctx, bytesWritten)
 	}
 	if err == nil && t.config.Warmup > 0 {
@@ -81,7 +82,7 @@ func (t *turns) run(ctx context.Context, length time.Duration) (sample, error) {
 	defer cancel(nil)
 	workers := newWorkers(t.config, true)
 	var running sync.WaitGroup
-	processor, deadline := ownProcessorTime(), time.Now().Add(length)
+	processor, deadline := timeline.ProcessorTime(), time.Now().Add(length)
 	for i := range workers {
 		w := &workers[i]
 		w.deadline = deadline
@@ -94,7 +95,7 @@ func (t *turns) run(ctx context.Context, length time.Duration) (sample, error) {
 		})
 	}
 	t.config.meter.During(running.Wait)
-	processor = ownProcessorTime() - processor
+	processor = timeline.ProcessorTime() - processor
 	t.last = sumUp(workers)
 	t.last.processor = processor
 	return t.last, context.Cause(ctx)

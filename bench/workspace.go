@@ -136,8 +136,8 @@ func about(size int64) string {
 	return fmt.Sprintf("%d MiB", (size+1<<20-1)>>20)
 }
 
-// trial creates a directory for one trial.
-func (w *Workspace) trial() (string, error) {
+// NewDir creates a directory for one measurement. The next call of Run removes it, and so does Close.
+func (w *Workspace) NewDir() (string, error) {
 	w.trials++
 	dir := filepath.Join(w.dir, fmt.Sprintf("%s%d", trialPrefix, w.trials))
 	return dir, os.Mkdir(dir, 0o755)

@@ -63,7 +63,7 @@ func TestWorkspace(t *testing.T) {
 	if _, err := OpenWorkspace(dir); !errors.Is(err, ErrInUse) {
 		t.Errorf("a second bench in it: %v", err)
 	}
-	trial, err := w.trial()
+	trial, err := w.NewDir()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -34,7 +34,7 @@ func sized(o batch.BuilderOptions, n, size int) batch.Batch {
 func BenchmarkAppend(b *testing.B) {
 	for _, level := range []Durability{DurabilityOS, DurabilityFsync} {
 		for _, size := range []int{100, 1 << 10, 16 << 10} {
-			b.Run(fmt.Sprintf("level=%s/bytes=%d", level, size), func(b *testing.B) {
+			b.Run(fmt.Sprintf("durability=%s/bytes=%d", level, size), func(b *testing.B) {
 				t := diskBed(b, Config{Durability: level, SegmentBytes: 256 << 20})
 				v := sized(batch.Plain, 1, size)
 				b.SetBytes(int64(len(v)))

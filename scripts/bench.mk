@@ -15,7 +15,7 @@ CLUSTER ?=
 # make bench-model: flags such as -cores 64, -drive 10 or -rows 16384/256/512; -h lists them.
 MODELFLAGS ?=
 # make bench-instructions: a package, one of its benchmarks, and the number of operations to count.
-COUNTED ?= ./internal/test/store RecordPipeline/level=os/shape=value/reuse=false 200000
+COUNTED ?= ./internal/test/store RecordPipeline/durability=os/shape=value/reuse=false 200000
 # make bench-publish and bench-tables: the benchmarks, by their names in bench/results.json (empty: all);
 # bench-publish: the minutes that they may take together (0: no limit).
 ONLY ?=

@@ -59,6 +59,7 @@ DATABASE_TAGS = $(TAGS) libsqlite3
 # The flag that builds with the seeded bugs, and the packages in which make test-bugs looks for them.
 BUGS = -overlay '$(CURDIR)/bin/bugs/overlay.json'
 BUG_TESTS = ./internal/cluster/raftlog ./internal/partition/wal/buffer ./internal/cluster/replica ./broker/internal/membership \
+	./cmd/oncelog/internal/measure \
 	$(addprefix ./internal/test/,sim txnsim queuesim producersim pipelinesim schedulesim tiersim clustersim liveness stress kill costs)
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 

@@ -26,8 +26,8 @@ type process struct {
 	to      io.WriteCloser
 	from    *json.Decoder
 
-	result  bench.Result
-	latency *hdrhistogram.Histogram
+	result    bench.Result
+	latencies []*hdrhistogram.Histogram // of each round
 }
 
 // start starts the process of a peer. It opens the log in p.dir.

@@ -75,26 +75,14 @@ func (p *process) add(w *work, a *answer) error {
 	if err != nil {
 		return fmt.Errorf("%s: latencies: %w", p.peer.title, err)
 	}
-	r.P50, r.P999 = append(r.P50, microseconds(h, 50)), append(r.P999, microseconds(h, 99.9))
-	r.P99 = append(r.P99, microseconds(h, 99))
-	if p.latency == nil {
-		p.latency = h
-	} else {
-		p.latency.Merge(h)
-	}
+	p.latencies = append(p.latencies, h)
 	return nil
-}
-
-func microseconds(h *hdrhistogram.Histogram, percent float64) float64 {
-	return float64(h.ValueAtPercentile(percent)) / 1e3
 }
 
 // finished returns the result of all rounds. For a lagging peer, the result of its written appends follows.
 func (p *process) finished(w *work) []bench.Result {
 	p.result.Measured = report.Spread(p.result.Samples)
-	if h := p.latency; h != nil {
-		p.result.Latency = &bench.Latency{Count: h.TotalCount(), P50: microseconds(h, 50), P99: microseconds(h, 99), P999: microseconds(h, 99.9), Max: float64(h.Max()) / 1e3}
-	}
+	p.result.SetLatencies(p.latencies)
 	if len(p.result.Costs[unwritten]) < p.result.Rounds {
 		return []bench.Result{p.result}
 	}

@@ -31,7 +31,7 @@ func TestRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	figures := 48
+	figures := 52
 	if _, err := bytesWritten(s.dir); err == nil {
 		figures++
 		if r := got.result(writtenWide, got.brokers[0]); r == nil || r.Samples[0] < 1 {

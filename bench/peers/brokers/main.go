@@ -80,6 +80,10 @@ to a single node:
                   JVM compiles little, or at the latest after about 2 GiB or the
                   time of -warm.
 
+workload-steady runs bench/workloads/steady.yaml for the time of a round, and
+reports its end-to-end latency. workload-backlog reports the same while a second
+group catches up with what was written in ten times that time.
+
 The workloads quota-rate and quota-latency run only if -only names them, and
 need brokers that enforce quotas. The same holds for queue-rate and
 queue-latency, which need share groups: set KAFKA_VERSION=4.4.0.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -44,6 +43,8 @@ var works = []work{
 	{"lean-small", false, (*measurement).leanSmall},
 	{tlsWork, false, (*measurement).leanTLS},
 	{"latency", false, (*measurement).latency},
+	{"workload-steady", false, (*measurement).steady},
+	{"workload-backlog", false, (*measurement).catchUp},
 	{"start", true, (*measurement).starts},
 	{"compaction", true, (*measurement).compaction},
 }
@@ -246,34 +247,6 @@ func (m *measurement) transactions(ctx context.Context, clients int) error {
 }
 
 const recordBytes = 1 << 10
-
-// latency measures the time from when a record is due to be sent until a consumer has it. Records
-// are due at a fixed rate, whatever the broker does.
-func (m *measurement) latency(ctx context.Context) error {
-	all, err := m.prepare(ctx, 1, func(int) []kgo.Opt { return []kgo.Opt{kgo.ProducerLinger(0)} })
-	defer closeAll(all)
-	if err != nil {
-		return err
-	}
-	reader, err := m.broker.client(kgo.ConsumeTopics(m.topic))
-	if err != nil {
-		return err
-	}
-	defer reader.Close()
-	wait := func(due time.Time) time.Time {
-		runtime.Gosched() // The goroutines that send the last record must not wait for this processor.
-		sleepUntil(due)
-		return due
-	}
-	tally, err := loadgen.EndToEnd{RecordBytes: recordBytes, Rate: m.rate, Timeout: startMax, Wait: wait}.Run(ctx, all[0], reader, m.length)
-	if err != nil {
-		return err
-	}
-	for _, percent := range []float64{50, 99, 99.9} {
-		m.add(fmt.Sprintf("end to end at %d/s, p%v", m.rate, percent), tally.Percentile(percent).Seconds(), bench.MetricSeconds)
-	}
-	return nil
-}
 
 // starts measures how long the broker takes until it answers, with many partitions that are idle, and then written.
 func (m *measurement) starts(ctx context.Context) error {

@@ -2,11 +2,8 @@ package loadgen
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
-	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -116,92 +113,4 @@ func Abort(ctx context.Context, c *kgo.Client, id string) error {
 			return err
 		}
 	}
-}
-
-// StampBytes is the size of the time with which a record of EndToEnd begins.
-const StampBytes = 8
-
-// EndToEnd is a load of records that are due at a fixed rate, whatever the broker does.
-type EndToEnd struct {
-	RecordBytes int // at least StampBytes
-	Rate        int // records per second
-	Timeout     time.Duration
-	Meter       *timeline.Meter // may be nil
-	// Values have the bytes after the time, and are used repeatedly. Without them, these bytes are zeros.
-	Values [][]byte
-	// Wait waits until a record is due, and returns the time from which its latency counts.
-	Wait func(due time.Time) time.Time
-}
-
-// overtimeMax is how long after the end of a round a producer may still send the records that were due in it.
-// Only tests change it.
-var overtimeMax = time.Second
-
-// Run measures the time until the consumer has each record, for the length of a round and for at least
-// one record. A producer that cannot keep the rate omits the rest after overtimeMax. The consumer must
-// begin at the end of the producer's topic.
-func (l EndToEnd) Run(ctx context.Context, producer, consumer *kgo.Client, length time.Duration) (*Tally, error) {
-	if err := l.connect(ctx, producer, consumer); err != nil {
-		return nil, err
-	}
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
-	produced := func(_ *kgo.Record, err error) {
-		if err != nil {
-			fail(err)
-		}
-	}
-	var records atomic.Int64
-	records.Store(max(1, int64(length.Seconds()*float64(l.Rate))))
-	tally, began := NewTally(), time.Now()
-	tally.Meter = l.Meter
-	return tally, tally.Each(ctx, 2, func(ctx context.Context, role int) error {
-		if role == 0 {
-			return l.receive(ctx, consumer, records.Load, began, tally)
-		}
-		for i := 0; int64(i) < records.Load() && ctx.Err() == nil; i++ {
-			from := l.Wait(began.Add(time.Duration(float64(i) / float64(l.Rate) * float64(time.Second))))
-			if time.Since(began) > length+overtimeMax {
-				records.Store(int64(i) + 1) // The consumer sees the new number when it gets this last record.
-			}
-			value := make([]byte, l.RecordBytes)
-			if len(l.Values) > 0 {
-				copy(value, l.Values[i%len(l.Values)])
-			}
-			binary.LittleEndian.PutUint64(value, uint64(from.Sub(began)))
-			producer.Produce(ctx, &kgo.Record{Value: value}, produced)
-		}
-		return nil
-	})
-}
-
-// connect passes a record that is not measured. Both clients are connected when it arrives.
-func (l EndToEnd) connect(ctx context.Context, producer, consumer *kgo.Client) error {
-	ctx, cancel := context.WithTimeout(ctx, l.Timeout)
-	defer cancel()
-	if err := produceAll(ctx, producer, make([]byte, l.RecordBytes)); err != nil {
-		return err
-	}
-	return l.receive(ctx, consumer, func() int64 { return 1 }, time.Now(), nil)
-}
-
-// receive polls until it has as many records as expected returns.
-func (l EndToEnd) receive(ctx context.Context, consumer *kgo.Client, expected func() int64, began time.Time, tally *Tally) error {
-	for received := int64(0); received < expected(); {
-		poll, cancel := context.WithTimeout(ctx, l.Timeout+time.Second/time.Duration(l.Rate))
-		fetched := consumer.PollFetches(poll)
-		now := time.Since(began)
-		cancel()
-		if err := fetched.Err(); err != nil {
-			return err
-		}
-		for r := range fetched.RecordsAll() {
-			if len(r.Value) != l.RecordBytes {
-				return fmt.Errorf("topic %s has a record from another producer at offset %d", r.Topic, r.Offset)
-			}
-			tally.add(1, int64(len(r.Value)), now-time.Duration(binary.LittleEndian.Uint64(r.Value)))
-			received++
-		}
-	}
-	return nil
 }

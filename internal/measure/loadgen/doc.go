@@ -2,5 +2,5 @@
 // Kafka's protocol, for "oncelog bench" and for the comparison of brokers in bench/peers.
 //
 // Throughput is measured with Conn, which costs so little that the broker is the bottleneck.
-// Transactions and end-to-end latency are measured with franz-go, as an application would see them.
+// Transactions are measured with franz-go, as an application would see them.
 package loadgen

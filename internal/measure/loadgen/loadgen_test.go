@@ -91,27 +91,3 @@ func TestAbort(t *testing.T) {
 		t.Errorf("%d transactions were ongoing before, and %d after", before, after)
 	}
 }
-
-// TestEndToEnd_CountsFromDueTime checks that a record that is sent late is charged with its delay.
-func TestEndToEnd_CountsFromDueTime(t *testing.T) {
-	b := brokertest.Start(t, "load")
-	late := EndToEnd{RecordBytes: StampBytes, Rate: 1, Timeout: time.Minute, Wait: func(due time.Time) time.Time { return due.Add(-10 * time.Minute) }}
-	tally, err := late.Run(t.Context(), clientOf(t, b.Addr(), kgo.DefaultProduceTopic("load")), clientOf(t, b.Addr(), kgo.ConsumeTopics("load")), 0)
-	must(t, err)
-	if latency := tally.Percentile(50); latency < 10*time.Minute {
-		t.Errorf("latency %v, want at least the delay of ten minutes", latency)
-	}
-}
-
-// TestEndToEnd_MissedRate checks that a producer that is late omits the rest of its records.
-func TestEndToEnd_MissedRate(t *testing.T) {
-	defer func(before time.Duration) { overtimeMax = before }(overtimeMax)
-	overtimeMax = -time.Second
-	b := brokertest.Start(t, "load")
-	load := EndToEnd{RecordBytes: StampBytes, Rate: 100, Timeout: time.Minute, Wait: func(due time.Time) time.Time { return due }}
-	tally, err := load.Run(t.Context(), clientOf(t, b.Addr(), kgo.DefaultProduceTopic("load")), clientOf(t, b.Addr(), kgo.ConsumeTopics("load")), time.Second)
-	must(t, err)
-	if _, records, _ := tally.Totals(); records != 1 {
-		t.Errorf("%d records were sent after the end of the round, want 1", records)
-	}
-}

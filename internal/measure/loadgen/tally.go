@@ -42,13 +42,13 @@ func (t *Tally) add(records, bytes int64, latency time.Duration) {
 	_ = t.latencies.RecordValue(int64(min(max(latency, 1), latencyMax))) // It cannot be out of range.
 }
 
-// Merge adds the operations of a Tally that is no longer in use.
-func (t *Tally) Merge(other *Tally) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.records, t.bytes = t.records+other.records, t.bytes+other.bytes
-	t.latencies.Merge(other.latencies)
+// TallyOf returns a Tally with an operation for each record of a histogram, which has latencies in ns.
+func TallyOf(latencies *hdrhistogram.Histogram, bytes int64) *Tally {
+	return &Tally{latencies: latencies, records: latencies.TotalCount(), bytes: bytes}
 }
+
+// Latencies returns the histogram of a Tally that is no longer in use, with values in ns.
+func (t *Tally) Latencies() *hdrhistogram.Histogram { return t.latencies }
 
 // Totals returns the number of operations, and the records and bytes in them.
 func (t *Tally) Totals() (operations, records, bytes int64) {

@@ -15,6 +15,24 @@ const LongRun = 10 * time.Second
 type Second struct {
 	Number               int
 	Rate, MBps, P99, Max float64
+	P50                  float64
+	Backlog              int64
+	Cores                float64
+}
+
+// SecondOf returns the figures of a second that took so long. The histogram has latencies in ns.
+func SecondOf(number int, took time.Duration, ops, bytes int64, latencies *hdrhistogram.Histogram) Second {
+	s := Second{
+		Number: number,
+		Rate:   float64(ops) / took.Seconds(),
+		MBps:   float64(bytes) / 1e6 / took.Seconds(),
+	}
+	if latencies.TotalCount() > 0 {
+		s.P50 = float64(latencies.ValueAtPercentile(50)) / 1e3
+		s.P99 = float64(latencies.ValueAtPercentile(99)) / 1e3
+		s.Max = float64(latencies.Max()) / 1e3
+	}
+	return s
 }
 
 // shards is how many workers can count without waiting for each other.
@@ -99,28 +117,17 @@ func (m *Meter) During(work func()) {
 
 func (m *Meter) endSecond(length time.Duration) {
 	m.seconds++
-	second := Second{Number: m.seconds}
+	var ops, bytes int64
 	m.merged.Reset()
 	for i := range m.shards {
 		s := &m.shards[i]
 		s.mu.Lock()
-		second.Rate += float64(s.ops) / length.Seconds()
-		second.MBps += float64(s.bytes) / 1e6 / length.Seconds()
+		ops += s.ops
+		bytes += s.bytes
 		m.merged.Merge(s.latencies)
 		s.ops, s.bytes = 0, 0
 		s.latencies.Reset()
 		s.mu.Unlock()
 	}
-	second.P99 = float64(m.merged.ValueAtPercentile(99)) / 1e3
-	second.Max = float64(m.merged.Max()) / 1e3
-	m.report(second)
-}
-
-// Percentiles returns the latencies in µs that a page plots, by percentile. at returns the latency of one.
-func Percentiles(at func(percent float64) float64) map[float64]float64 {
-	all := map[float64]float64{}
-	for _, percent := range []float64{50, 75, 90, 95, 99, 99.5, 99.9, 99.95, 99.99} {
-		all[percent] = at(percent)
-	}
-	return all
+	m.report(SecondOf(m.seconds, length, ops, bytes, m.merged))
 }

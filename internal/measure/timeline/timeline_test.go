@@ -27,7 +27,11 @@ func TestMeter_ShowsAStallAndSkipsPauses(t *testing.T) {
 			work(1, 1500*time.Millisecond)
 			time.Sleep(700 * time.Millisecond)
 		})
-		want := []Second{{1, 198, 0.099, 10_000, 10_000}, {2, 0, 0, 0, 0}, {3, 2, 0.001, 1_500_000, 1_500_000}}
+		want := []Second{
+			{Number: 1, Rate: 198, MBps: 0.099, P50: 10_000, P99: 10_000, Max: 10_000},
+			{Number: 2},
+			{Number: 3, Rate: 2, MBps: 0.001, P50: 1_500_000, P99: 1_500_000, Max: 1_500_000},
+		}
 		if len(got) != len(want) {
 			t.Fatalf("got %v, want %v", got, want)
 		}

@@ -282,3 +282,11 @@ var All = []Bug{
 	ProducersAged, GapsLived, LeaderEpochKept,
 	BehindDurable, BehindNotRewritten,
 }
+
+// Bugs that the check of a benchmark's workload must find.
+const (
+	// SendDropped: Producer.Send returns no error for a record that it drops.
+	SendDropped Bug = "record dropped by Send"
+	// SendRepeated: Txn.Send adds a record twice.
+	SendRepeated Bug = "record repeated in a transaction"
+)

@@ -14,7 +14,7 @@ import (
 func BenchmarkAppend(b *testing.B) {
 	const burst = 16 << 20
 	for _, size := range []int{100, 1 << 10, 16 << 10} {
-		b.Run(fmt.Sprintf("level=os/size=%d", size), func(b *testing.B) {
+		b.Run(fmt.Sprintf("durability=os/size=%d", size), func(b *testing.B) {
 			s, err := oncelog.Open(b.TempDir(), oncelog.Options{Durability: oncelog.DurabilityOS})
 			if err != nil {
 				b.Fatal(err)
@@ -110,7 +110,7 @@ func BenchmarkTransaction(b *testing.B) {
 		{fsync, fsync, os, 1, 1}, {fsync, fsync, os, 10, 10}, {fsync, fsync, os, 1, 100},
 		{fsync, os, os, 1, 1}, {fsync, os, os, 10, 10}, {os, os, fsync, 1, 1}, {os, os, fsync, 10, 10},
 	} {
-		name := fmt.Sprintf("level=%s/records=%d/partitions=%d", shape.level, shape.records, shape.partitions)
+		name := fmt.Sprintf("durability=%s/records=%d/partitions=%d", shape.level, shape.records, shape.partitions)
 		if shape.topic != shape.level || shape.call != os {
 			name += fmt.Sprintf("/topic=%s/call=%s", shape.topic, shape.call)
 		}

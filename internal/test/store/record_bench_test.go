@@ -100,7 +100,7 @@ func BenchmarkRecordPipeline(b *testing.B) {
 	for _, level := range []oncelog.Durability{oncelog.DurabilityOS, oncelog.DurabilityFsync} {
 		for _, shape := range recordShapes {
 			for _, reuse := range []bool{false, true} {
-				b.Run(fmt.Sprintf("level=%s/shape=%s/reuse=%t", level, shape.name, reuse), func(b *testing.B) {
+				b.Run(fmt.Sprintf("durability=%s/shape=%s/reuse=%t", level, shape.name, reuse), func(b *testing.B) {
 					s := storeWithBacklog(b, level, shape)
 					repeatBacklog(b, func(round int) error {
 						o := oncelog.PipelineOptions{Group: fmt.Sprint("group-", round), Topic: "t", StopAtEnd: true, ReuseRecords: reuse}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/oncelog/oncelog/bench"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/measure/workload"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -44,6 +45,7 @@ func NewCommand() *cobra.Command {
 	for _, local := range cmd.Commands() {
 		pointToServerLoad(local)
 	}
+	cmd.AddCommand(newBenchFilesCommand())
 	addServerLoads(cmd)
 	return cmd
 }
@@ -56,6 +58,7 @@ type benchRun struct {
 	config               bench.Config
 	series               []seriesRow // set by the measurement, if it is a series
 	runSeries            []seriesRow // the same for RunPipeline
+	files                []*fileRuns // set by the measurement of workload files
 }
 
 // commonFlags adds the flags that all measuring commands share.
@@ -118,10 +121,19 @@ func (r *benchRun) run(cmd *cobra.Command, estimate bench.Estimate, measure func
 		return &ui.ExitError{Code: ui.ExitFailed, Err: trimPackage(err)}
 	}
 	report, err := r.measure(ctx, cmd, w, measure)
+	return r.conclude(ctx, cmd, out, report, err)
+}
+
+// conclude prints what was measured, and returns the error of the measurement with its exit code.
+func (r *benchRun) conclude(ctx context.Context, cmd *cobra.Command, out *benchOutput, report *bench.Report, err error) error {
 	if report != nil && (err == nil || len(report.Results)+len(report.Rows) > 0) {
 		report.Engine = ui.Version()
 		out.series = r.series
 		out.runSeries = r.runSeries
+		out.files = r.files
+		if warning := report.Machine.Warning(); warning != "" {
+			ui.Note(cmd.ErrOrStderr(), "%s Name a directory on a disk with --dir.", warning)
+		}
 		if err := errors.Join(out.report(report), r.page.write(cmd, report, nil)); err != nil {
 			return err
 		}
@@ -129,7 +141,9 @@ func (r *benchRun) run(cmd *cobra.Command, estimate bench.Estimate, measure func
 	switch {
 	case err == nil:
 		return nil
-	case ctx.Err() != nil && errors.Is(err, ctx.Err()):
+	case errors.Is(err, workload.ErrViolation):
+		return &ui.ExitError{Code: ui.ExitDamaged, Err: err}
+	case ctx.Err() != nil && errors.Is(err, ctx.Err()) && !errors.Is(err, workload.ErrTopicsLeft):
 		return errStopped
 	case errors.Is(err, bench.ErrInvalidConfig):
 		return ui.UsageError(cmd, err)
@@ -164,7 +178,7 @@ func (r *benchRun) measure(ctx context.Context, cmd *cobra.Command, w *bench.Wor
 // prepare sets the options that have no flag.
 func (r *benchRun) prepare(cmd *cobra.Command) *ui.Progress {
 	p := ui.NewProgress(cmd.ErrOrStderr())
-	r.config.Progress = func(text string) { p.Text(withDurability(text)) }
+	r.config.Progress = p.Text
 	r.config.EachSecond = showSecond(cmd.ErrOrStderr(), p, operationNames[r.config.Workload])
 	r.config.Crash = crashChild
 	r.config.AfterPowerLoss = anotherBoot{vfs.Wrapper{FS: vfs.Machine()}}

@@ -60,7 +60,7 @@ func showComparison(w io.Writer, c *bench.Comparison, a, b string) {
 
 // shortName returns the name of a result without two long defaults, so that most names fit a line.
 func shortName(name string) string {
-	return strings.NewReplacer("/producer=idempotent", "", "/files=written", "").Replace(withDurability(name))
+	return strings.NewReplacer("/producer=idempotent", "", "/files=written", "").Replace(name)
 }
 
 // sharedName returns the name of a difference without the options in which the runs differ.

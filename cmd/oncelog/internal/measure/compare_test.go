@@ -13,7 +13,7 @@ import (
 
 // TestCompare_Text compares figures and names of extreme lengths, and checks that each line still fits.
 func TestCompare_Text(t *testing.T) {
-	const name = "append/level=fsync/size=768KiB/batch=100000/writers=4096/partitions=100000/producer=plain/files=fresh/compression=snappy"
+	const name = "append/durability=fsync/size=768KiB/batch=100000/writers=4096/partitions=100000/producer=plain/files=fresh/compression=snappy"
 	save := func(suffix string, rounds map[string][]float64) string {
 		r := &bench.Report{Engine: strings.Repeat(suffix+" version ", 10)}
 		for side, samples := range rounds {
@@ -46,7 +46,7 @@ func TestCompare_Text(t *testing.T) {
 	}
 	out.Reset()
 	ui.Execute(NewCommand(), []string{"compare", a, b, "-o", "json"}, &out, &out)
-	for _, want := range []string{`"options":[{"name":"direct","a":"off","b":"on"}]`, `"change":null`, `"reason":"too noisy"`, "/level=fsync/"} {
+	for _, want := range []string{`"options":[{"name":"direct","a":"off","b":"on"}]`, `"change":null`, `"reason":"too noisy"`, "/durability=fsync/"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %s in\n%s", want, &out)
 		}

@@ -18,6 +18,9 @@ be oncelog or Apache Kafka. 'oncelog bench --server HOST:PORT' runs all four.
 They create topics of their own and delete them, unless you name one
 with --topic.
 
+The command workload runs a mix of producers and consumers that a file
+describes, on a broker or on the engine in this process.
+
 The other benchmarks run the engine in this process, and never use a broker.
 All their files are in DIR/` + benchDirName + ` (--dir), which is removed at the end.
 They print how much disk space and time they need, and do not start if there is
@@ -85,6 +88,9 @@ const benchExamples = `  # a first check of this machine, in about five minutes
 
   # produce, consume, transactions and latency on a running broker
   oncelog bench --server localhost:9092
+
+  # a workload file of the OpenMessaging Benchmark, for half a minute
+  oncelog bench workload orders.yaml --warmup 5s --length 30s
 
   # 16 writers with fsync durability, compared with a plain group commit
   oncelog bench append --durability fsync --writers 16 --limits
@@ -216,3 +222,49 @@ const benchCompareExamples = `  oncelog bench compare before.json after.json
   # only what got worse
   oncelog bench compare -o json before.json after.json |
       jq 'select(.verdict == "worse")'`
+
+const filesHelp = `Run producers and consumer groups as a workload file of the OpenMessaging
+Benchmark describes them, and check that each group gets each record once. The
+workload runs on the engine in this process, or with --server on oncelog, Kafka
+or any other Kafka broker. This is a complete file:
+
+  name: Orders
+  topics: 1
+  partitionsPerTopic: 16
+  producersPerTopic: 4
+  subscriptionsPerTopic: 1     # consumer groups
+  consumerPerSubscription: 2
+  producerRate: 10000          # of all producers; 0 finds the highest rate
+  messageSize: 1024
+  warmupDurationMinutes: 0.1
+  testDurationMinutes: 0.5
+
+The other keys are keyDistributor, messageSizeDistribution, payloadFile,
+useRandomizedPayloads, randomBytesRatio, randomizedPayloadPoolSize,
+consumerBacklogSizeGB and backlogDrainRatio. The guide
+docs/how-to/workloads.md explains all keys and the report.
+
+Latency counts from the time at which a record was due, so a stall shows in
+every record that it delays. If the rate is not reached, the report says so, and
+latency counts from the send. --rate takes a series of values with commas.
+
+On a broker, the names of the topics, groups and transactional ids begin with
+oncelog-bench-. The user needs the ACLs Create, Write, Read and Delete on such
+topics, Read on such groups, and Write on such ids. The topics are deleted at
+the end, also after Ctrl-C, and the broker lets the groups and ids expire. A
+default connection is never used, so name the broker with a flag.
+
+Exit status: 0 measured, 1 a record was lost, repeated or out of order, 2 could
+not measure (wrong usage included), 3 stopped by Ctrl-C or SIGTERM.`
+
+const filesExamples = `  oncelog bench workload orders.yaml
+  oncelog bench workload orders.yaml --server localhost:9092 --transaction 100
+
+  # the latency of one workload beside another
+  oncelog bench workload orders.yaml backfill.yaml --together
+
+  # latency at three rates, as a web page
+  oncelog bench workload orders.yaml --rate 10000,50000,100000 --html rates.html
+
+  # how much time and disk space some files need
+  oncelog bench workload *.yaml --check`

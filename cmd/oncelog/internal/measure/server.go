@@ -17,7 +17,6 @@ import (
 	"github.com/oncelog/oncelog/bench"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
-	"github.com/oncelog/oncelog/internal/measure/loadgen"
 	"github.com/oncelog/oncelog/internal/measure/timeline"
 )
 
@@ -124,14 +123,14 @@ func (s *serverRun) check(l *serverLoad) error {
 		{"--rounds", s.rounds, 1, 1000},
 		{"--partitions", l.partitions, 1, 1000},
 		{"--replicas", s.replicas, 0, math.MaxInt16},
-		{"--size", l.size, loadgen.StampBytes, batchMax},
+		{"--size", l.size, 8, batchMax},
 		{"--batch", l.batch, 1, min(10_000, batchMax/max(l.size, 1))},
 		{"--writers", l.writers, 1, 256},
 		{"--readers", l.readers, 1, 256},
 		{"--rate", l.rate, 1, 1_000_000},
 	} {
-		if f.value < f.least || f.value > f.most {
-			return fmt.Errorf("%s is %d, want %d to %d", f.name, f.value, f.least, f.most)
+		if err := inRange(f.name, f.value, f.least, f.most); err != nil {
+			return err
 		}
 	}
 	if s.length <= 0 || s.length > 24*time.Hour {
@@ -140,7 +139,7 @@ func (s *serverRun) check(l *serverLoad) error {
 	if s.warmup < 0 || s.warmup > time.Hour {
 		return fmt.Errorf("--warmup is %v, want a time such as 30s, and at most 1h", s.warmup)
 	}
-	if _, known := l.codec(); !known {
+	if _, known := codecNamed(l.compression); !known {
 		return fmt.Errorf("--compression %q is unknown, want none, gzip, snappy, lz4 or zstd", l.compression)
 	}
 	if l.bytes <= 0 {
@@ -208,8 +207,7 @@ func (s *serverRun) run(cmd *cobra.Command, current func() []*serverLoad) error 
 		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
 	}
 
-	report := &bench.Report{Started: time.Now(), Profile: bench.ServerProfile, Engine: ui.Version(), Machine: bench.Machine{
-		Cores: runtime.NumCPU(), GOMAXPROCS: runtime.GOMAXPROCS(0), Arch: runtime.GOARCH, OS: runtime.GOOS, Go: runtime.Version()}}
+	report := &bench.Report{Started: time.Now(), Profile: bench.ServerProfile, Engine: ui.Version(), Machine: clientMachine()}
 	progress := ui.NewProgress(cmd.ErrOrStderr())
 	for i := 0; i < len(loads) && err == nil; i++ {
 		var rounds []serverRound
@@ -228,8 +226,7 @@ func (s *serverRun) run(cmd *cobra.Command, current func() []*serverLoad) error 
 	progress.Done()
 	report.Interrupted = ctx.Err() != nil
 	if len(report.Results) > 0 {
-		seeds, _ := target.admin.OptValue(kgo.SeedBrokers).([]string)
-		report.Broker = &bench.Broker{Address: strings.Join(seeds, ","), Replicas: target.layout.Replicas}
+		report.Broker = brokerOf(target.admin, target.layout.Replicas)
 		err = errors.Join(err, out.serverReport(report, target.describe(loads), loads), s.page.write(cmd, report, nil))
 	}
 	switch {
@@ -241,4 +238,15 @@ func (s *serverRun) run(cmd *cobra.Command, current func() []*serverLoad) error 
 		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
 	}
 	return nil
+}
+
+// clientMachine describes this machine for a report on a broker.
+func clientMachine() bench.Machine {
+	return bench.Machine{Cores: runtime.NumCPU(), GOMAXPROCS: runtime.GOMAXPROCS(0), Arch: runtime.GOARCH, OS: runtime.GOOS, Go: runtime.Version()}
+}
+
+// brokerOf describes the broker of a client for a report.
+func brokerOf(c *kgo.Client, replicas int) *bench.Broker {
+	seeds, _ := c.OptValue(kgo.SeedBrokers).([]string)
+	return &bench.Broker{Address: strings.Join(seeds, ","), Replicas: replicas}
 }

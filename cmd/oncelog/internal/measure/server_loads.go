@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog/internal/measure/events"
 	"github.com/oncelog/oncelog/internal/measure/loadgen"
 	"github.com/oncelog/oncelog/internal/measure/timeline"
+	"github.com/oncelog/oncelog/internal/measure/workload"
 )
 
 // serverLoad is a kind of load on a running broker, with its settings.
@@ -112,10 +113,10 @@ func (l *serverLoad) records(per string) string {
 	return fmt.Sprintf("%s of %s per %s", counted(l.batch, "record"), ui.SizeText(int64(l.size)), per)
 }
 
-// codec returns the codec of the load's compression, and whether there is one with that name.
-func (l *serverLoad) codec() (_ batch.Codec, known bool) {
+// codecNamed returns the codec with a name, and whether there is one.
+func codecNamed(name string) (_ batch.Codec, known bool) {
 	for c := batch.CodecNone; c <= batch.CodecZstd; c++ {
-		if c.String() == l.compression {
+		if c.String() == name {
 			return c, true
 		}
 	}
@@ -136,7 +137,7 @@ func (l *serverLoad) newBatch() (loadBatch, error) {
 	if err != nil {
 		return loadBatch{}, err
 	}
-	codec, _ := l.codec() // check has refused an unknown one.
+	codec, _ := codecNamed(l.compression) // check has refused an unknown one.
 	sent, err := events.Batch(codec, values)
 	return loadBatch{Batch: sent, plainBytes: int64(len(plain))}, err
 }
@@ -247,42 +248,15 @@ func (t *target) transactions(ctx context.Context, l *serverLoad) (_ serverRound
 	return serverRound{Tally: tally, elapsed: time.Since(began)}, err
 }
 
-// latencyValueBytes is the total size of the values that the latency load cycles through. It is as much as
-// a batch can hold, so that a codec does not find a value twice.
-const latencyValueBytes = 1 << 20
-
 func (t *target) latency(ctx context.Context, l *serverLoad) (serverRound, error) {
-	producer, err := t.client(l)
+	spec := workload.Spec{Topics: 1, Partitions: l.partitions, Producers: 1, Groups: 1, Consumers: 1,
+		Rate: float64(l.rate), Sizes: []workload.Size{{Bytes: l.size, Weight: 1}}, Length: l.length}
+	broker := &workload.Broker{Admin: t.admin, Topic: t.topic, Starts: t.starts,
+		Client: func(more ...kgo.Opt) (*kgo.Client, error) { return t.client(l, more...) }}
+	results, err := workload.Run(ctx, broker, []workload.Spec{spec}, workload.Options{Timeout: t.connection.Timeout, Meter: t.meter})
 	if err != nil {
 		return serverRound{}, err
 	}
-	defer producer.Close()
-	starts := map[int32]kgo.Offset{}
-	for p, start := range t.starts {
-		starts[int32(p)] = kgo.NewOffset().At(start)
-	}
-	consumer, err := t.client(l, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{t.topic: starts}))
-	if err != nil {
-		return serverRound{}, err
-	}
-	defer consumer.Close()
-	var began, awake time.Time
-	// A timer can be a millisecond late, which is not the broker's fault. Any other delay counts.
-	wait := func(due time.Time) time.Time {
-		if began.IsZero() {
-			began = due
-		}
-		if rest := time.Until(due); rest > 0 {
-			time.Sleep(rest)
-			awake = time.Now()
-		}
-		if awake.After(due) {
-			return awake
-		}
-		return due
-	}
-	load := loadgen.EndToEnd{RecordBytes: l.size, Rate: l.rate, Timeout: t.connection.Timeout, Wait: wait, Meter: t.meter,
-		Values: events.Values(max(1, latencyValueBytes/l.size), l.size)}
-	tally, err := load.Run(ctx, producer, consumer, l.length)
-	return serverRound{Tally: tally, elapsed: max(l.length, time.Since(began))}, err
+	received := &results[0].Test.Received
+	return serverRound{Tally: loadgen.TallyOf(received.Latency[workload.FromDue], received.Bytes), elapsed: received.Length}, nil
 }

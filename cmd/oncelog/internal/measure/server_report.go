@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/HdrHistogram/hdrhistogram-go"
+
 	"github.com/oncelog/oncelog/bench"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
-	"github.com/oncelog/oncelog/internal/measure/loadgen"
 	"github.com/oncelog/oncelog/internal/measure/stats"
-	"github.com/oncelog/oncelog/internal/measure/timeline"
 )
 
 // result returns the rounds of a load in the form of the other benchmarks, so that they can be compared.
@@ -37,17 +37,14 @@ func (s *serverRun) result(l *serverLoad, rounds []serverRound, interrupted bool
 	if l.metric == bench.MetricP50 {
 		r.Name, r.Config.Rate = fmt.Sprintf("%s/rate=%d", r.Name, l.rate), float64(l.rate)
 	}
-	micros := func(t *loadgen.Tally, percent float64) float64 {
-		return float64(t.Percentile(percent)) / float64(time.Microsecond)
-	}
-	all := loadgen.NewTally()
+	var latencies []*hdrhistogram.Histogram
 	for _, round := range rounds {
 		operations, counted, bytes := round.Totals()
 		if round.plainBytes > 0 {
 			r.Compressed = append(r.Compressed, bytes)
 			bytes = round.plainBytes
 		}
-		seconds, sample := round.elapsed.Seconds(), micros(round.Tally, 50)
+		seconds, sample := round.elapsed.Seconds(), float64(round.Percentile(50))/float64(time.Microsecond)
 		switch l.metric {
 		case bench.MetricMBps:
 			sample = float64(bytes) / 1e6 / seconds
@@ -56,14 +53,10 @@ func (s *serverRun) result(l *serverLoad, rounds []serverRound, interrupted bool
 		}
 		r.Samples, r.Seconds = append(r.Samples, sample), append(r.Seconds, seconds)
 		r.Ops, r.Bytes = append(r.Ops, counted), append(r.Bytes, bytes)
-		r.P50, r.P999 = append(r.P50, micros(round.Tally, 50)), append(r.P999, micros(round.Tally, 99.9))
-		r.P99 = append(r.P99, micros(round.Tally, 99))
-		all.Merge(round.Tally)
+		latencies = append(latencies, round.Latencies())
 	}
 	r.Measured = bench.Spread{Median: stats.Median(r.Samples), Min: slices.Min(r.Samples), Max: slices.Max(r.Samples)}
-	r.Latency = &bench.Latency{P50: micros(all, 50), P99: micros(all, 99), P999: micros(all, 99.9), Max: micros(all, 100)}
-	r.Percentiles = timeline.Percentiles(func(percent float64) float64 { return micros(all, percent) })
-	r.Latency.Count, _, _ = all.Totals()
+	r.SetLatencies(latencies)
 	return r
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/measure/loadgen"
 	"github.com/oncelog/oncelog/internal/measure/timeline"
+	"github.com/oncelog/oncelog/internal/measure/workload"
 )
 
 // target is a running broker, with what the benchmark has created on it.
@@ -167,7 +168,7 @@ func (t *target) explain(ctx context.Context, l *serverLoad, err error) error {
 	switch {
 	case ctx.Err() != nil:
 		return context.Canceled
-	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, workload.ErrStalled):
 		return fmt.Errorf("%s: %w", l.name, t.connection.TimedOut())
 	}
 	return fmt.Errorf("%s: %w", l.name, t.connection.Explain(err))

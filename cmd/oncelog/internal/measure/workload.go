@@ -3,6 +3,7 @@ package measure
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -410,7 +411,8 @@ func (r *benchRun) addPoint(point []ui.Choice, report *bench.Report) {
 	}
 	// These workloads have several main results for one combination.
 	if w := r.config.Workload; w != bench.Limits && w != bench.Compaction {
-		r.series = append(r.series, seriesRow{point, report.Results[0]})
+		main := slices.IndexFunc(report.Results, func(one bench.Result) bool { return one.Side == "engine" })
+		r.series = append(r.series, seriesRow{point, report.Results[max(main, 0)]})
 	}
 	for _, one := range report.Results {
 		if one.Side == runPipelineSide { // It chooses the size of its transactions, so its table counts records.

@@ -35,7 +35,7 @@ func showWorkload(w io.Writer, r *bench.Report) {
 		if row.Measured == nil || row.Reference == nil {
 			continue
 		}
-		text := rowText(row)
+		text := rowText(row, r.Results[0].Config)
 		if row.Share != nil && row.Baseline != limit {
 			limit = row.Baseline
 			text += " The reference is " + limit + "."
@@ -47,18 +47,14 @@ func showWorkload(w io.Writer, r *bench.Report) {
 // runPipelineSide is the side of RunPipeline in the results of a pipeline.
 const runPipelineSide = "RunPipeline"
 
-// worksOf returns the results of each work. RunPipeline comes before the loop by hand, which a report has first.
+// worksOf returns the results of each work.
 func worksOf(r *bench.Report) (works [][]bench.Result) {
 	for rest := r.Results; len(rest) > 0; {
 		n := 1
 		for n < len(rest) && rest[n].Name == rest[0].Name {
 			n++
 		}
-		at := len(works)
-		if rest[0].Side == runPipelineSide {
-			at = max(at-1, 0)
-		}
-		works = slices.Insert(works, at, rest[:n])
+		works = append(works, rest[:n])
 		rest = rest[n:]
 	}
 	return works
@@ -181,10 +177,10 @@ func showLatency(w io.Writer, indent, name string, l *bench.Latency) {
 const multipleRow = "pipeline/run/multiple"
 
 // rowText returns a comparison of two programs as a sentence.
-func rowText(row *bench.Row) string {
+func rowText(row *bench.Row, c bench.Config) string {
 	what := row.What
 	if measured, rest, found := strings.Cut(what, " against "+row.ReferenceKind); found {
-		who := func(side string) string { return (&bench.Result{Side: side}).Who() }
+		who := func(side string) string { return (&bench.Result{Side: side, Config: c}).Who() }
 		what = who(measured) + ", compared with " + who(row.ReferenceKind) + rest
 	}
 	figures := row.Metric.Text(*row.Measured) + " and " + row.Metric.Text(*row.Reference)
@@ -199,6 +195,9 @@ func rowText(row *bench.Row) string {
 	}
 	if s := row.Spread; s != nil && strings.HasPrefix(row.ID, multipleRow) {
 		figures += fmt.Sprintf(", which is %.2f times as fast (%.2f to %.2f in the rounds)", s.Median, s.Min, s.Max)
+	}
+	if strings.HasPrefix(what, "the ") {
+		what = "T" + what[1:]
 	}
 	return what + ": " + figures + "."
 }

@@ -29,7 +29,7 @@ func TestWorkloadNotes_RateAndLength(t *testing.T) {
 	}
 }
 
-func TestShowWorkload_LeadsWithRunPipeline(t *testing.T) {
+func TestShowWorkload_ProcessorTimeOfPipelines(t *testing.T) {
 	result := func(name, side string, ops int64, processor float64) bench.Result {
 		return bench.Result{Name: name, Side: side, Config: bench.Config{Workload: bench.Pipeline, Level: "os", RecordBytes: 100},
 			Metric: bench.MetricRecords, Samples: []float64{1000}, Ops: []int64{ops}, Bytes: []int64{100_000}, Seconds: []float64{1},
@@ -37,7 +37,7 @@ func TestShowWorkload_LeadsWithRunPipeline(t *testing.T) {
 	}
 	var out strings.Builder
 	showWorkload(&out, &bench.Report{Results: []bench.Result{
-		result("pipeline/level=os", "engine", 10, 300e3), result("pipeline/run/level=os", runPipelineSide, 2, 1e6),
+		result("pipeline/run/durability=os", runPipelineSide, 2, 1e6), result("pipeline/durability=os", "engine", 10, 300e3),
 	}})
 	run, loop, _ := strings.Cut(out.String(), "\n\n")
 	if !strings.HasPrefix(run, "RunPipeline ") || !strings.HasSuffix(run, "2.00 µs per record, 1.00 ms per transaction") ||

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/basics/text"
 )
 
 // keeping has the beginnings of the properties that keep data or run timers, as letters. Those of topics are among
@@ -39,11 +39,11 @@ func keepsData(name string) bool {
 	return false
 }
 
-// beginsLike reports whether a text begins with start, apart from typing errors.
-func beginsLike(text, start string) bool {
+// beginsLike reports whether letters begin with start, apart from typing errors.
+func beginsLike(letters, start string) bool {
 	typos := min(len(start)/lettersPerTypo, 2)
-	for n := len(start) - typos; n <= min(len(start)+typos, len(text)); n++ {
-		if ui.EditDistance(text[:n], start) <= typos {
+	for n := len(start) - typos; n <= min(len(start)+typos, len(letters)); n++ {
+		if text.EditDistance(letters[:n], start) <= typos {
 			return true
 		}
 	}

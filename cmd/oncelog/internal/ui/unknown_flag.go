@@ -7,6 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/oncelog/oncelog/internal/basics/text"
 )
 
 // foreignFlags has oncelog's flag, with its value if that is fixed, for flags of Kafka's tools and of kcat.
@@ -44,32 +46,11 @@ func explainUnknownFlag(cmd *cobra.Command, err error) error {
 func nearestFlag(flags *pflag.FlagSet, name string) (nearest string) {
 	least := 0
 	flags.VisitAll(func(f *pflag.Flag) {
-		n := EditDistance(name, f.Name)
+		n := text.EditDistance(name, f.Name)
 		isSimilar := n <= min(2, len(name)/3) || (len(name) >= 3 && strings.HasPrefix(f.Name, name))
 		if isSimilar && !f.Hidden && (nearest == "" || n < least) {
 			nearest, least = f.Name, n
 		}
 	})
 	return nearest
-}
-
-// EditDistance returns how many bytes must be added, removed, replaced or swapped with their neighbour to turn a into b.
-func EditDistance(a, b string) int {
-	before, last, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
-	for k := range row {
-		row[k] = k
-	}
-	for i := range len(a) {
-		before, last, row = last, row, before
-		row[0] = i + 1
-		for k := range len(b) {
-			row[k+1] = min(last[k+1], row[k], last[k]) + 1
-			if a[i] == b[k] {
-				row[k+1] = last[k]
-			} else if i > 0 && k > 0 && a[i] == b[k-1] && a[i-1] == b[k] {
-				row[k+1] = min(row[k+1], before[k-1]+1)
-			}
-		}
-	}
-	return row[len(b)]
 }
