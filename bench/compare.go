@@ -135,6 +135,9 @@ func Compare(a, b *Report) (*Comparison, error) {
 			continue
 		}
 		other := &b.Results[partner]
+		if one.Load != other.Load {
+			c.Notes = append(c.Notes, fmt.Sprintf("the workloads differ: A has %s, and B has %s", one.Load, other.Load))
+		}
 		found, err := differences(one, other, slices.Concat(replicaChange(a, b), optionChanges(one, other)))
 		if err != nil {
 			return nil, err
@@ -271,6 +274,11 @@ func notes(a, b *Report) (notes []string) {
 		if r.isMeasuredOtherwise(max(a.method, b.method)) {
 			notes = append(notes, fmt.Sprintf("%c was measured with the method of an earlier release, which alone can explain a change of writes", 'A'+i))
 		}
+		for _, one := range r.Results {
+			for _, warning := range one.Warnings {
+				notes = append(notes, fmt.Sprintf("%c, %s: %s", 'A'+i, one.What(), warning))
+			}
+		}
 		if r.Interrupted {
 			notes = append(notes, fmt.Sprintf("%c was interrupted: fewer rounds", 'A'+i))
 		}
@@ -295,7 +303,7 @@ func differences(a, b *Result, changes []OptionChange) ([]Difference, error) {
 		_, inB = b.rates()
 	}
 	found := []Difference{judge(metric, inA, inB)}
-	if a.Latency != nil && b.Latency != nil {
+	if a.Latency != nil && b.Latency != nil && metric != MetricP99 {
 		found = append(found, p99Difference(a, b))
 	}
 	for _, cost := range CostNames() {

@@ -92,6 +92,11 @@ type Result struct {
 	Costs       map[Metric][]float64 `json:"costs,omitempty"`
 	Interrupted bool                 `json:"interrupted"`
 
+	// Only the first result of a workload file has these three.
+	Load     string   `json:"load,omitempty"`     // describes the topics, the clients and the values
+	Checked  int64    `json:"checked,omitempty"`  // records that have reached each group once; 0 unless that check has passed
+	Warnings []string `json:"warnings,omitempty"` // what a reader must know before relying on the figures
+
 	// Timeline has each second of a workload file, or of the engine's rounds if Run has planned at least ten seconds for them.
 	Timeline []Second `json:"timeline,omitempty"`
 	// Percentiles has the latency in µs by percentile, as the median of the rounds. It is for a page, and is not saved.

@@ -19,8 +19,9 @@ var filters = sync.Pool{New: func() any { return new(consumerfilter.Filter) }}
 // aborted transactions, and stops at the last stable offset that the log had when the call began. So it returns no
 // record of an ongoing transaction, and none that follows one.
 //
-// next is the offset at which to continue. After an error, it is not beyond the first record for which each has not
-// succeeded. To follow the log, call Wait for FrontierLastStable and next+1, and then scan again.
+// next is the offset at which to continue. A record for which each has returned an error comes again from there. So to
+// stop early, return an error for the first record that you do not take. To follow the log, call Wait for
+// FrontierLastStable and next+1, and then scan from next again.
 //
 // The record with its key, value and headers is read-only. It is valid until each returns, and only on the goroutine of
 // each, because it may be in a mapped segment. If that file is cut or its disk fails meanwhile, each is ended as by a

@@ -252,7 +252,7 @@ type outgoing struct {
 
 func (b *Broker) newSender(_ context.Context, p *producer) (sender, error) {
 	const bufferBytes = 32 << 20 // of all producers together; as much as one client of Java has
-	buffered := max(bufferBytes/len(p.load.producers)/(int(p.load.meanBytes())+100), 16)
+	buffered := max(bufferBytes/len(p.load.producers)/(int(p.load.MeanBytes())+100), 16)
 	options := []kgo.Opt{kgo.DefaultProduceTopic(p.topic.name), kgo.ProducerLinger(b.Linger), kgo.MaxBufferedRecords(buffered)}
 	if id := p.transactionalID(); id != "" {
 		options = append(options, kgo.TransactionalID(id))

@@ -45,8 +45,9 @@ type Options struct {
 	EachSecond func(s *Spec, r *Result) // is called after each new element of Result.Seconds; may be nil
 }
 
-// Run runs workloads together, each on topics of its own, and removes those afterwards. After an error or the end of ctx,
-// the results have what was measured until then. Run returns ErrViolation if a group has not got each record once.
+// Run runs workloads together, each on topics of its own, and removes those afterwards. All are measured until the last
+// one has had its length. After an error or the end of ctx, the results have what was measured until then. Run returns
+// ErrViolation if a group has not got each record once.
 func Run(ctx context.Context, target Target, specs []Spec, o Options) ([]Result, error) {
 	running, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
@@ -62,8 +63,9 @@ func Run(ctx context.Context, target Target, specs []Spec, o Options) ([]Result,
 	}
 	if running.Err() == nil {
 		var measuring sync.WaitGroup
+		ending := &ending{of: int64(len(loads))}
 		for i, l := range loads {
-			measuring.Go(func() { l.check(l.measure(running, &results[i])) })
+			measuring.Go(func() { l.check(l.measure(running, &results[i], ending)) })
 		}
 		o.Meter.During(measuring.Wait)
 	}
@@ -187,7 +189,7 @@ func (l *load) connect(ctx context.Context) error {
 }
 
 // measure runs the phases from the warm-up on.
-func (l *load) measure(ctx context.Context, r *Result) error {
+func (l *load) measure(ctx context.Context, r *Result, e *ending) error {
 	if l.Rate > 0 {
 		l.start(l.pace)
 	}
@@ -217,18 +219,40 @@ func (l *load) measure(ctx context.Context, r *Result) error {
 		slow = l.catchUp(ctx, w)
 		began = l.now()
 	}
-	s.end = began
+	end := began
 	if slow == nil {
-		s.end += l.Length
+		end += l.Length
 	}
 	l.o.Progress(l.Name + ": measuring")
 	w.enter(&r.Test, began)
-	l.setSchedule(s)
-	err := w.awaitTime(ctx, s.end)
-	if err == nil {
-		err = l.settle(ctx, w)
+	if err := e.await(ctx, w, s, end); err != nil {
+		return err
 	}
-	return cmp.Or(err, slow)
+	return cmp.Or(l.settle(ctx, w), slow)
+}
+
+// ending lets workloads that run together end together.
+type ending struct {
+	of   int64
+	done atomic.Int64 // so many have had their length
+}
+
+// await lets the producers follow a schedule until a time, or for as long as another workload needs.
+func (e *ending) await(ctx context.Context, w *watcher, s schedule, end time.Duration) error {
+	if e.of > 1 {
+		w.setSchedule(s)
+		err := w.awaitTime(ctx, end)
+		for e.done.Add(1); err == nil && e.done.Load() < e.of; {
+			err = w.awaitTime(ctx, w.now()+tickMax)
+		}
+		if err != nil {
+			return err
+		}
+		end = w.now()
+	}
+	s.end = end
+	w.setSchedule(s)
+	return w.awaitTime(ctx, end)
 }
 
 // catchUp lets the consumers fall behind by the backlog, and waits until they have caught up.
@@ -256,9 +280,11 @@ func (l *load) catchUp(ctx context.Context, w *watcher) error {
 	if err != nil {
 		return err
 	}
-	// The records that the catch-up has delayed belong to its phase, unless the producers miss their rate anyway.
-	due := l.dueCount(l.schedule.Load(), end)
-	return w.await(ctx, "the producers", func() int64 { return min(sentBefore+due-l.acked.records.Load(), int64(end+overtimeMax-l.now())) })
+	// The rest of the backlog, and the records that the catch-up has delayed, belong to its phase if they come soon.
+	due := sentBefore + l.dueCount(l.schedule.Load(), end)
+	return w.await(ctx, "the rest of the backlog", func() int64 {
+		return min(due*int64(l.Groups)-l.received.records.Load(), int64(end+overtimeMax-l.now()))
+	})
 }
 
 // settle waits for the last records, and checks the ledgers. A record is lost if it does not come although it was

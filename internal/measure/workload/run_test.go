@@ -80,13 +80,14 @@ func TestRun_EachGroupGetsEachRecord(t *testing.T) {
 		plain.Topics, plain.Groups, plain.Consumers, plain.Keys = 2, 2, 4, KeysAtRandom
 		transactional := small()
 		transactional.Transaction = 7
+		transactional.Length = 150 * time.Millisecond // The other one must run as long.
 		specs := []Spec{plain, transactional}
 		results, err := Run(t.Context(), target, specs, Options{Timeout: patiently.Timeout, Pauses: true})
 		must(t, err)
 		for i, r := range results {
 			acked, received := &r.Test.Acked, &r.Test.Received
 			isLate := r.Origin == FromSend // A starved machine omits records.
-			if (acked.Records != 100 && !isLate) || acked.Bytes != 100*acked.Records || received.Records != acked.Records*int64(specs[i].Groups) {
+			if (acked.Records < 200 && !isLate) || acked.Bytes != 100*acked.Records || received.Records != acked.Records*int64(specs[i].Groups) {
 				t.Errorf("workload %d: %d records with %d bytes were acknowledged, and %d received", i, acked.Records, acked.Bytes, received.Records)
 			}
 			if r.Sent != acked.Records+int64(specs[i].Topics*specs[i].Producers) || r.Test.Pauses.Records == 0 {

@@ -80,8 +80,8 @@ func (s *Spec) timeFor(records float64) time.Duration {
 	return time.Duration(min(math.Round(records/s.Rate*float64(time.Second)), float64(century)))
 }
 
-// meanBytes returns the average size of a value.
-func (s *Spec) meanBytes() float64 {
+// MeanBytes returns the average size of a value.
+func (s *Spec) MeanBytes() float64 {
 	var bytes, weights float64
 	for _, size := range s.Sizes {
 		bytes += float64(size.Bytes) * size.Weight
@@ -124,12 +124,12 @@ func (s *Spec) Needs(onBroker bool) Needs {
 	clients := topics * float64(s.Producers+s.Groups*s.Consumers)
 	n := Needs{Partitions: partitions, Memory: baseBytes, Time: s.Warmup + s.Length}
 	if s.Backlog > 0 {
-		n.Time += s.timeFor(float64(s.Backlog) / s.meanBytes() / float64(s.Groups-s.LiveGroups))
+		n.Time += s.timeFor(float64(s.Backlog) / s.MeanBytes() / float64(s.Groups-s.LiveGroups))
 	}
-	overhead := 1 + recordBytes/s.meanBytes()
+	overhead := 1 + recordBytes/s.MeanBytes()
 	n.Disk = overhead*float64(s.lagMax()+s.trimBytes()) + partitions*float64(s.segmentBytes())
 	if s.Rate > 0 && s.Backlog == 0 {
-		n.Disk = min(n.Disk, overhead*s.meanBytes()*s.Rate*n.Time.Seconds())
+		n.Disk = min(n.Disk, overhead*s.MeanBytes()*s.Rate*n.Time.Seconds())
 	}
 	n.Disk += baseBytes + partitions*partitionBytes
 	for _, size := range s.Sizes {

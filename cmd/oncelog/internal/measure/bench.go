@@ -144,6 +144,9 @@ func (r *benchRun) conclude(ctx context.Context, cmd *cobra.Command, out *benchO
 	case errors.Is(err, workload.ErrViolation):
 		return &ui.ExitError{Code: ui.ExitDamaged, Err: err}
 	case ctx.Err() != nil && errors.Is(err, ctx.Err()) && !errors.Is(err, workload.ErrTopicsLeft):
+		if r.files != nil {
+			return &ui.ExitError{Code: exitStopped, Err: errors.New("stopped; the figures are of the time until then")}
+		}
 		return errStopped
 	case errors.Is(err, bench.ErrInvalidConfig):
 		return ui.UsageError(cmd, err)

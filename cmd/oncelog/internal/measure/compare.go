@@ -29,7 +29,7 @@ func newBenchCompareCommand() *cobra.Command {
 			if page.goals && page.name == "" {
 				return ui.UsageError(cmd, errors.New("--goals is for the web page: add --html"))
 			}
-			if err := page.check(); err != nil {
+			if err := page.check(args...); err != nil {
 				return &ui.ExitError{Code: ui.ExitFailed, Err: err}
 			}
 			var reports [2]*bench.Report

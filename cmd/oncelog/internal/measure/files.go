@@ -66,7 +66,7 @@ func newBenchFilesCommand() *cobra.Command {
 	f.DurationVar(&r.given.Warmup, "warmup", 0, "time of the warm-up, in place of warmupDurationMinutes")
 	f.Var(ui.SizeFlag{Size: &r.given.Backlog}, "backlog", "backlog from which the consumers catch up, in place of consumerBacklogSizeGB")
 	f.IntVar(&r.given.Transaction, "transaction", 0, "commit a transaction after so many records of a producer (default: no transactions)")
-	f.BoolVar(&r.together, "together", false, "run all files at once")
+	f.BoolVar(&r.together, "together", false, "run all files at once, until the longest one ends")
 	f.BoolVar(&r.isCheck, "check", false, "print what the files need, and run nothing")
 	r.rates.Allow(f, "rate")
 	return r.cmd
@@ -78,8 +78,11 @@ func (r *filesRun) runFiles(paths []string) error {
 	if err := cmp.Or(err, r.checkFlags()); err != nil {
 		return ui.UsageError(r.cmd, err)
 	}
+	if _, err := os.Stat(r.dir); err != nil {
+		return &ui.ExitError{Code: ui.ExitFailed, Err: ui.Unreadable(r.dir, err)}
+	}
 	steps, estimate, err := r.plan(paths)
-	if err := cmp.Or(err, r.page.check()); err != nil {
+	if err := cmp.Or(err, r.page.check(paths...)); err != nil {
 		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
 	}
 	switch {
@@ -121,6 +124,8 @@ func (r *filesRun) checkFlags() error {
 		return errors.New("--replicas is for a broker, so add --server")
 	case !r.onBroker && r.config.Level != "os" && r.config.Level != "fsync":
 		return fmt.Errorf("--durability %q is unknown, want os or fsync", r.config.Level)
+	case r.isCheck && (f.Changed("output") || f.Changed("html")):
+		return errors.New("--check prints only text, so leave out --output and --html")
 	case !isCodec:
 		return fmt.Errorf("--compression %q is unknown, want none, gzip, snappy, lz4 or zstd", r.compression)
 	}
@@ -256,7 +261,7 @@ func (r *filesRun) runOnBroker(ctx context.Context, steps [][]*fileRuns, estimat
 	report, err := r.runSteps(ctx, clientMachine(), steps, func(run func(workload.Target) error) error { return run(target) })
 	report.Broker = brokerOf(admin, target.Replicas)
 	if errors.Is(err, workload.ErrStalled) {
-		err = fmt.Errorf("%w\nThe broker's log may say why. For example, each client needs about four of its connections", err)
+		err = fmt.Errorf("%w\nCheck that the broker still runs, and that it allows four connections for each client", err)
 	}
 	return report, r.connection.Explain(err)
 }

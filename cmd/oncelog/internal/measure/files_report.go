@@ -1,6 +1,7 @@
 package measure
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -19,13 +20,13 @@ import (
 
 // fileRuns has the rounds of a workload file at one rate.
 type fileRuns struct {
-	run       *filesRun
-	path      string
-	spec      workload.Spec
-	point     []ui.Choice
-	rounds    []workload.Result
-	origin    workload.Origin // of the latencies; FromSend if any round has missed the rate
-	isStopped bool            // The last round has ended early.
+	run    *filesRun
+	path   string
+	spec   workload.Spec
+	point  []ui.Choice
+	rounds []workload.Result
+	origin workload.Origin // of the latencies; FromSend if any round has missed the rate
+	err    error           // with which the last round has ended
 }
 
 // add adds a round that has ended with err, if it has measured anything.
@@ -33,18 +34,18 @@ func (f *fileRuns) add(round workload.Result, err error) {
 	if round.Test.Acked.Records > 0 || err == nil {
 		f.rounds = append(f.rounds, round)
 		f.origin = max(f.origin, round.Origin)
-		f.isStopped = err != nil
+		f.err = err
 	}
 }
 
-// unfitForName matches what cannot be part of an option in the name of a benchmark.
+// unfitForName matches what cannot be part of the name of a benchmark.
 var unfitForName = regexp.MustCompile(`[^\pL\pN._-]`)
 
 // names returns the name of the results, and their title.
 func (f *fileRuns) names() (name, title string) {
 	s := &f.spec
 	stem := strings.TrimSuffix(filepath.Base(f.path), filepath.Ext(f.path))
-	name = "workload/file=" + unfitForName.ReplaceAllString(stem, "-")
+	name = "workload/" + unfitForName.ReplaceAllString(stem, "-")
 	title = ui.InertLine(s.Name)
 	add := func(when bool, option, words string) {
 		if when {
@@ -104,13 +105,50 @@ func (f *fileRuns) results() (all []bench.Result) {
 	add(true, pausesSide, bench.MetricP99, func(r round) (float64, *workload.Figures) {
 		return 0, &workload.Figures{Length: r.Test.Length, Latency: r.Test.Pauses.Latency}
 	})
+	f.describe(&all[0], all)
 	return all
+}
+
+// sideOf returns the result of a side, or nil.
+func sideOf(results []bench.Result, side string) *bench.Result {
+	if i := slices.IndexFunc(results, func(r bench.Result) bool { return r.Side == side }); i >= 0 {
+		return &results[i]
+	}
+	return nil
+}
+
+// describe gives the main result what all reports say in words.
+func (f *fileRuns) describe(main *bench.Result, all []bench.Result) {
+	s := &f.spec
+	main.Load = fmt.Sprintf("%s, %s, %s, %s, values of %s", counted(s.Topics, "topic"), counted(s.Topics*s.Partitions, "partition"),
+		counted(s.Topics*s.Producers, "producer"), counted(s.Topics*s.Groups*s.Consumers, "consumer"), ui.SizeText(int64(s.MeanBytes())))
+	var repeats int64
+	for i := range f.rounds {
+		repeats += f.rounds[i].Repeats
+		if f.err == nil && s.Groups > 0 {
+			main.Checked += f.rounds[i].Sent
+		}
+	}
+	warn := func(when bool, format string, args ...any) {
+		if when {
+			main.Warnings = append(main.Warnings, fmt.Sprintf(format, args...))
+		}
+	}
+	isViolated := errors.Is(f.err, workload.ErrViolation)
+	warn(isViolated, "The check has failed: a record was lost, repeated or out of order.")
+	warn(s.Rate > 0 && f.origin == workload.FromSend, "The rate was not reached: the producers sustained %s. Latency counts from the send.",
+		bench.MetricOps.Text(sideOf(all, producersSide).Measured.Median))
+	warn(s.Rate == 0, "This is the highest rate that was sustained. Latency counts from the send.")
+	warn(f.err != nil && !isViolated, "The run ended early, so it does not show that every record arrived.")
+	warn(f.run.onBroker && sideOf(all, processorSide).Measured.Median > 0.9,
+		"The clients kept a core busy, so they may have limited the rate or added to the latency.")
+	warn(repeats > 0, "%s came again after a rebalance.", counted(int(repeats), "record"))
 }
 
 // result returns one side. The function returns its main figure in a round, and the records that it is about.
 func (f *fileRuns) result(side string, metric bench.Metric, of func(*workload.Result) (float64, *workload.Figures)) bench.Result {
 	s := &f.spec
-	r := bench.Result{Side: side, Metric: metric, Rounds: len(f.rounds), Interrupted: f.isStopped,
+	r := bench.Result{Side: side, Metric: metric, Rounds: len(f.rounds), Interrupted: f.err != nil,
 		Config: bench.Config{Level: f.run.config.Level, Rate: s.Rate, Rounds: f.run.rounds, Length: s.Length, Warmup: s.Warmup,
 			Writers: s.Topics * s.Producers, Partitions: s.Topics * s.Partitions}}
 	r.Name, r.Title = f.names()
@@ -123,7 +161,11 @@ func (f *fileRuns) result(side string, metric bench.Metric, of func(*workload.Re
 		r.Bytes = append(r.Bytes, figures.Bytes)
 		latencies = append(latencies, figures.Latency[f.origin])
 		for _, both := range f.rounds[i].Seconds {
-			if second, ok := map[string]bench.Second{producersSide: bench.Second(both.Acked[f.origin]), consumersSide: bench.Second(both.Received[f.origin])}[side]; ok {
+			second := bench.Second(both.Acked[f.origin])
+			if side == consumersSide {
+				second = bench.Second(both.Received[f.origin])
+			}
+			if side == consumersSide || side == producersSide {
 				second.Number = len(r.Timeline) + 1
 				r.Timeline = append(r.Timeline, second)
 			}
@@ -173,49 +215,36 @@ func (b *benchOutput) showFiles(report *bench.Report) error {
 
 func (f *fileRuns) show(w io.Writer, results []bench.Result) {
 	const indent = "  "
-	s, sides := &f.spec, map[string]*bench.Result{}
-	for i := range results {
-		sides[results[i].Side] = &results[i]
-	}
-	say := func(when bool, format string, args ...any) {
-		if when {
-			writeWrapped(w, indent, fmt.Sprintf(format, args...), " ")
-		}
-	}
 	showRate := func(name string, r *bench.Result) {
-		showLine(w, indent, name, bench.MetricOps.Text(r.Measured.Median)+", "+bench.MetricMBps.Text(medianRate(r.Bytes, r.Seconds)/1e6))
+		showLine(w, indent, name, r.Metric.Text(r.Measured.Median)+", "+bench.MetricMBps.Text(medianRate(r.Bytes, r.Seconds)/1e6))
 	}
-	produced, cores := sides[producersSide], sides[processorSide].Measured.Median
-	writeWrapped(w, "", produced.Title, " ")
-	say(s.Rate > 0 && f.origin == workload.FromSend, "The rate was not reached: the producers sustained %s. Latency counts from the send.",
-		bench.MetricOps.Text(produced.Measured.Median))
-	say(s.Rate == 0, "This is the highest rate that was sustained. Latency counts from the send.")
-	showLine(w, indent, "load", fmt.Sprintf("%s, %s, %s, %s", counted(s.Topics, "topic"), counted(s.Topics*s.Partitions, "partition"),
-		counted(s.Topics*s.Producers, "producer"), counted(s.Topics*s.Groups*s.Consumers, "consumer")))
-	showRate("produced", produced)
-	showLatency(w, indent, "acknowledged after", produced.Latency)
-	if consumed := sides[consumersSide]; consumed != nil {
-		showRate("consumed", consumed)
-		showLatency(w, indent, "end-to-end latency", consumed.Latency)
-		showLine(w, indent, backlogSide, counted(int(sides[backlogSide].Measured.Median), "record"))
+	main := &results[0]
+	writeWrapped(w, "", main.Title, " ")
+	for _, warning := range main.Warnings {
+		writeWrapped(w, indent, warning, " ")
 	}
-	if r := sides[catchUpSide]; r != nil {
-		showLine(w, indent, catchUpSide, r.Metric.Text(r.Measured.Median)+", at "+bench.MetricMBps.Text(medianRate(r.Bytes, r.Seconds)/1e6))
-		showLatency(w, indent, "acks before it", sides[fillingSide].Latency)
-		showLatency(w, indent, "acks during it", sides[drainingSide].Latency)
+	showLine(w, indent, "load", main.Load)
+	showRate("produced", sideOf(results, producersSide))
+	showLatency(w, indent, "acknowledged after", sideOf(results, producersSide).Latency)
+	if main.Side == consumersSide {
+		showRate("consumed", main)
+		showLatency(w, indent, "end-to-end latency", main.Latency)
+		showLine(w, indent, backlogSide, counted(int(sideOf(results, backlogSide).Measured.Median), "record"))
 	}
-	whose := map[bool]string{true: "the clients", false: "the engine and its load"}[f.run.onBroker]
-	showLine(w, indent, processorSide, fmt.Sprintf("%.2f cores for %s", cores, whose))
-	showLatency(w, indent, "machine's pauses", sides[pausesSide].Latency)
-	var sent, repeats int64
-	for i := range f.rounds {
-		sent += f.rounds[i].Sent
-		repeats += f.rounds[i].Repeats
+	if r := sideOf(results, catchUpSide); r != nil {
+		showRate(catchUpSide, r)
+		showLatency(w, indent, "acks before it", sideOf(results, fillingSide).Latency)
+		showLatency(w, indent, "acks during it", sideOf(results, drainingSide).Latency)
 	}
-	say(f.run.onBroker && cores > 0.9, "The clients kept a core busy, so they may have limited the rate or added to the latency.")
-	say(f.isStopped, "The run ended early, so it does not show that every record arrived.")
-	say(!f.isStopped && s.Groups > 0, "Each group got all records of its topic in order. %s were checked.", counted(int(sent), "record"))
-	say(repeats > 0, "%s came again after a rebalance.", counted(int(repeats), "record"))
+	whose := "the engine and its load"
+	if f.run.onBroker {
+		whose = "the clients"
+	}
+	showLine(w, indent, processorSide, fmt.Sprintf("%.2f cores for %s", sideOf(results, processorSide).Measured.Median, whose))
+	showLatency(w, indent, "machine's pauses", sideOf(results, pausesSide).Latency)
+	if main.Checked > 0 {
+		fmt.Fprintf(w, "%sEach group got all records of its topic in order. %d records were checked.\n", indent, main.Checked)
+	}
 }
 
 // showSecond prints a line for the latest second of a workload.

@@ -37,7 +37,7 @@ func TestFiles_InProcess(t *testing.T) {
 	sample.Slow(t)
 	b := inWorkloads(t)
 	const percentiles = ` +p50 [\d.]+ .?s, p99 [\d.]+ .?s, p99\.9 [\d.]+ .?s, max [\d.]+ .?s\n`
-	text := b.want(t.Context(), 0, `(?s)Orders <b>, at 1,000/s, fsync durability\n.*  load +1 topic, 2 partitions, 1 producer, 1 consumer\n`+
+	text := b.want(t.Context(), 0, `(?s)Orders <b>, at 1,000/s, fsync durability\n.*  load +1 topic, 2 partitions, 1 producer, 1 consumer, values of 100 B\n`+
 		`  produced +[\d,.]+/s.*  acknowledged after`+percentiles+`  consumed .*  end-to-end latency`+percentiles+
 		`.*machine's pauses`+percentiles+`  Each group got all records.*\nbulk.yaml, at 2,000/s`, "workload orders.yaml bulk.yaml --together --timeout 2m")
 	if wide := regexp.MustCompile(`.{101}`).FindString(text); wide != "" {
@@ -45,7 +45,7 @@ func TestFiles_InProcess(t *testing.T) {
 	}
 	b.want(t.Context(), 0, `durability, 1 record per transaction\n  The rate was not reached: .* from the send`,
 		"workload orders.yaml --rate 1e9 --transaction 1 --timeout 2m")
-	b.want(t.Context(), 0, `(?m)^BenchmarkWorkload/file=orders/rate=1000/durability=os/compression=lz4/side=consumers-\d+\t.* p99-ns/op`,
+	b.want(t.Context(), 0, `(?m)^BenchmarkWorkload/orders/rate=1000/durability=os/compression=lz4/side=consumers-\d+\t.* p99-ns/op`,
 		"workload orders.yaml --durability os --compression lz4 -o go --timeout 2m")
 	b.want(t.Context(), 0, `(?m)^consumers +records/s `, "workload orders.yaml -o wide --profile prof --timeout 2m")
 	if _, err := os.Stat("prof/cpu.pprof"); err != nil {
@@ -57,11 +57,11 @@ func TestFiles_InProcess(t *testing.T) {
 func TestFiles_SeriesWithBacklog(t *testing.T) {
 	sample.Slow(t)
 	b := inWorkloads(t)
-	b.want(t.Context(), 0, `(?s)catch-up +[\d.]+ .?s, at .*acks before it.*acks during it.*Summary of the consumers of orders.yaml\n *RATE +RECORDS/S`,
+	b.want(t.Context(), 0, `(?s)catch-up +[\d.]+ .?s, .*acks before it.*acks during it.*Summary of the consumers of orders.yaml\n *RATE +RECORDS/S`,
 		"workload orders.yaml --rate 1000,20000 --backlog 220KiB --html page.html --timeout 2m")
 	page, err := os.ReadFile("page.html")
 	must(t, err)
-	for _, want := range []string{"Workload: p99 latency by rate", "Backlog in records: Orders &lt;b&gt;", "Busy cores: ", "Latency: producers of Orders"} {
+	for _, want := range []string{"Workload, orders: p99 latency by rate", "Backlog in records: Orders &lt;b&gt;", "Busy cores: ", "Latency: producers of Orders"} {
 		if !strings.Contains(string(page), want) {
 			t.Errorf("the page lacks %q", want)
 		}
@@ -75,7 +75,7 @@ func TestFiles_BrokerComparedWithProcess(t *testing.T) {
 	for _, where := range []string{"", " --profile test"} {
 		r, err := bench.ReadReport(strings.NewReader(b.want(t.Context(), 0, "", "workload orders.yaml --rounds 2 -o json --timeout 2m"+where)))
 		must(t, err)
-		if one := r.Results[0]; one.Side != "consumers" || len(one.P99) != 2 || one.Latency.Count != one.Ops[0]+one.Ops[1] || (r.Broker != nil) != (where != "") {
+		if one := r.Results[0]; one.Side != "consumers" || one.Checked == 0 || len(one.P99) != 2 || one.Latency.Count != one.Ops[0]+one.Ops[1] || (r.Broker != nil) != (where != "") {
 			t.Errorf("%q: broker %+v, result %+v", where, r.Broker, one)
 		}
 		reports = append(reports, r)
@@ -83,6 +83,13 @@ func TestFiles_BrokerComparedWithProcess(t *testing.T) {
 	c, err := bench.Compare(reports[0], reports[1])
 	if must(t, err); len(c.OnlyA)+len(c.OnlyB) > 0 {
 		t.Errorf("these results were not compared: %v, %v", c.OnlyA, c.OnlyB)
+	}
+	reports[1].Results[0].Load += " and more"
+	reports[1].Results[0].Warnings = []string{"It is slow."}
+	c, err = bench.Compare(reports[0], reports[1])
+	must(t, err)
+	if notes := strings.Join(c.Notes, "\n"); !strings.Contains(notes, "the workloads differ") || !strings.Contains(notes, "1,000/s: It is slow.") {
+		t.Errorf("the comparison has the notes:\n%s", notes)
 	}
 	for name := range b.ends() {
 		if strings.HasPrefix(name, "oncelog-bench") {
@@ -139,7 +146,8 @@ func TestFiles_LostRecordsHaveStatus1(t *testing.T) {
 		_, err := p.DeleteRecords(t.Context(), 300) // The consumer pauses, so it has not read them.
 		must(t, err)
 	}, func() {
-		b.want(t.Context(), ui.ExitDamaged, `got \d+ records, but \d+ were acknowledged`, "workload orders.yaml --backlog 300KiB --timeout 3s --server "+b.Addr())
+		b.want(t.Context(), ui.ExitDamaged, `(?s)"warnings":\["The check has failed.*got \d+ records, but \d+ were acknowledged`,
+			"workload orders.yaml --backlog 300KiB --timeout 3s -o json --server "+b.Addr())
 	})
 }
 
@@ -155,6 +163,8 @@ func TestFiles_Mistakes(t *testing.T) {
 		"bulk.yaml --backlog 1MiB":                      "a backlog needs consumers",
 		"orders.yaml --transaction 100000":              "would need 1m40s to fill a transaction",
 		"orders.yaml --rate 1000,-1":                    "--rate is -1",
+		"orders.yaml --html ./orders.yaml":              "--html would replace orders.yaml",
+		"orders.yaml --check --dir absent":              "absent: no such file",
 		"orders.yaml --length 0":                        "--length is 0s",
 		"orders.yaml --replicas 3":                      "--replicas is for a broker",
 		"orders.yaml --durability disk":                 "want os or fsync",

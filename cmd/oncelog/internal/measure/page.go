@@ -31,8 +31,8 @@ func (p *benchPage) flags(cmd *cobra.Command) {
 		"'make bench-peers SAVE=file' and 'make bench-kafka SAVE=file' write such files; can be repeated")
 }
 
-// check returns what is wrong with the flags, before something is measured.
-func (p *benchPage) check() error {
+// check returns what is wrong with the flags, before something is measured. inputs are files that the page must not replace.
+func (p *benchPage) check(inputs ...string) error {
 	for _, name := range p.peers {
 		if name == "" {
 			continue
@@ -58,8 +58,17 @@ func (p *benchPage) check() error {
 	} else if !info.IsDir() {
 		return fmt.Errorf("%s is not a directory", filepath.Dir(p.name))
 	}
-	if info, err := os.Stat(p.name); err == nil && !info.Mode().IsRegular() {
+	existing, err := os.Stat(p.name)
+	if err != nil {
+		return nil
+	}
+	if !existing.Mode().IsRegular() {
 		return fmt.Errorf("%s is not a file; name a new one, or one to replace", p.name)
+	}
+	for _, name := range slices.Concat(inputs, p.peers) {
+		if input, err := os.Stat(name); err == nil && os.SameFile(input, existing) {
+			return fmt.Errorf("--html would replace %s, which this command reads; name another file for the page", name)
+		}
 	}
 	return nil
 }
