@@ -38,6 +38,8 @@ const (
 	markersWritten
 	outcomeForced
 	nodeAdded
+	standbyAdded
+	roleChanged
 	nodeRemoved
 	leadMoved
 	levelRaised
@@ -67,6 +69,8 @@ var changeMessages = [changeKinds]string{
 	markersWritten:      "ended a transaction by writing its markers",
 	outcomeForced:       "forced the outcome of a prepared transaction",
 	nodeAdded:           "added a node to the cluster",
+	standbyAdded:        "added a standby to the cluster",
+	roleChanged:         "changed the role of a node",
 	nodeRemoved:         "removed a node from the cluster",
 	leadMoved:           "moved the leadership of the cluster",
 	levelRaised:         "raised the feature level of the cluster",

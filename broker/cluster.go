@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -72,7 +74,7 @@ func (b *Broker) join(dir string) error {
 	k.news.Store(&news{unsettled: time.Now(), next: make(chan struct{})})
 	o := member.Options(*b.options.Cluster)
 	o.Store = b.options.storeOptions()
-	if k.member, err = member.Open(dir, o, member.Guest{Info: info, Answer: k.answer}); err != nil {
+	if k.member, err = member.Open(dir, o, member.Guest{Info: info, Timers: describeTimers(b.options.Timers), Answer: k.answer}); err != nil {
 		return err
 	}
 	k.node, b.cluster = k.member.Node(), k
@@ -81,6 +83,16 @@ func (b *Broker) join(dir string) error {
 	b.work.Go(k.keepLease)
 	b.work.Go(k.guard)
 	return nil
+}
+
+// describeTimers returns a text that is the same for two nodes with the same timers.
+func describeTimers(timers []oncelog.TimerOptions) string {
+	var list []string
+	for _, t := range timers {
+		list = append(list, t.Topic+":"+t.To)
+	}
+	slices.Sort(list)
+	return fmt.Sprintf("%.*s", node.InfoBytesMax, strings.Join(list, ","))
 }
 
 // Node returns the node of a broker with Options.Cluster, and otherwise nil. Close of the broker
@@ -289,7 +301,7 @@ func (k *clustered) guard() {
 			k.endRequests(age >= overdueTime)
 		}
 		// The log may be on the disk that hangs, so it comes last.
-		if overdue := age >= overdueTime && k.lease.confirmed.Load() != nil; overdue && !warned {
+		if overdue := age >= overdueTime && k.lease.confirmed.Load() != nil; overdue && !warned && !k.look().IsStandby() {
 			warned = true
 			k.broker.logger.Warn("the node sends its clients to other nodes", "reason", k.broker.Health())
 		} else if age < leaseTime && warned {

@@ -13,14 +13,15 @@ import (
 // Consumers that name their rack read from a follower in it (KIP-392). The leader sends them there.
 
 // isNearby reports whether this follower serves a request about partitions: a Fetch from its rack, or
-// DescribeProducers, which tools send to any replica. It must hear from a leader, and have its lease.
+// DescribeProducers, which tools send to any replica. It must hear from a leader, and have its lease. A standby
+// serves neither.
 //
 // The leader sends clients here as soon as it has committed a topic or an ACL, which may be before this
 // node has applied it. So the follower catches up before it refuses a Fetch.
 func (r *routing) isNearby(req kmsg.Request) bool {
 	fetch, ok := req.(*kmsg.FetchRequest)
 	wanted := r.isFromOwnRack(req) || req.Key() == kmsg.DescribeProducers.Int16()
-	if !wanted || r.call.leads || r.cluster.look().otherLeader() < 0 {
+	if !wanted || r.call.leads || r.cluster.look().otherLeader() < 0 || r.cluster.look().IsStandby() {
 		return false
 	}
 	if r.call.ending.Err() == nil && r.call.isCurrent() && (!ok || r.hasPartitions(fetch)) {

@@ -114,13 +114,18 @@ func (r *routing) awaitConfirmed() bool {
 	return confirmed
 }
 
-// Health returns why a node of a cluster sends its clients to other nodes, or nil. It returns nil for a
-// broker without a cluster. It never waits for the disk.
+// Health returns why a node of a cluster sends its clients to other nodes, or nil. For a standby, which always does so,
+// it returns its problem. It returns nil for a broker without a cluster. It never waits for the disk.
 func (b *Broker) Health() error {
 	if b.cluster == nil {
 		return nil
 	}
 	s, confirmed := b.cluster.node.StatusNow(), &b.cluster.lease.confirmed
+	if standby, is := s.Standby(s.Node); is && standby.Problem != "" {
+		return errors.New(standby.Problem)
+	} else if is {
+		return nil
+	}
 	age := confirmed.age()
 	if age < leaseTime && !s.Stalled {
 		return nil

@@ -210,7 +210,9 @@ func (r *routing) mayAnswerHere(req kmsg.Request) bool {
 }
 
 // isReady reports whether the role has the cluster's users, rules and topics, perhaps old ones.
-func (r *role) isReady() bool { return r.isLeading() || r.clusterID != "" && r.cluster.look().votes() }
+func (r *role) isReady() bool {
+	return r.isLeading() || r.clusterID != "" && r.cluster.look().hasJoined()
+}
 
 // awaitReady loads roles until one is ready, and reports whether that has happened in time.
 func (r *routing) awaitReady(most time.Duration) bool {

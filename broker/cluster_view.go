@@ -100,10 +100,19 @@ func (v *view) otherLeader() int32 {
 	return -1
 }
 
-// votes reports whether this node is a voter. Only then its store is known to be the cluster's.
-func (v *view) votes() bool {
+// hasJoined reports whether this node is a voter or a standby. Only then its store is known to be the cluster's.
+func (v *view) hasJoined() bool {
 	m, _ := v.Member(v.Node)
-	return m.Voter
+	return m.Voter || v.IsStandby()
+}
+
+// all returns the members, and then the standbys.
+func (v *view) all() []node.MemberStatus {
+	list := slices.Clone(v.Members)
+	for _, m := range v.Standbys {
+		list = append(list, m.MemberStatus)
+	}
+	return list
 }
 
 // listener returns the listener of the member with an index that corresponds to that of a client: the

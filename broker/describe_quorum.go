@@ -57,22 +57,24 @@ func quorumNode(id int32, at address) kmsg.DescribeQuorumResponseNode {
 	return kmsg.DescribeQuorumResponseNode{NodeID: id, Listeners: []kmsg.DescribeQuorumResponseNodeListener{{Name: "CONTROLLER", Host: at.host, Port: uint16(at.port)}}}
 }
 
-// describeMembers describes the Raft log and its members. Those that do not vote yet are observers.
+// describeMembers describes the Raft log and its members. Standbys and joining nodes are observers.
 func (c *call) describeMembers(resp *kmsg.DescribeQuorumResponse) {
 	a, v := &resp.Topics[0].Partitions[0], c.cluster.look()
 	a.LeaderID, a.LeaderEpoch, a.HighWatermark = v.Leader, v.Term, int64(v.Commit)
 	if v.Leader < 0 {
 		a.ErrorCode, a.ErrorMessage = errorcode.NotLeaderOrFollower, message(c.errAbsent(toPartition))
 	}
-	for i := range v.Members {
-		m, state := &v.Members[i], kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
-		state.ReplicaID, state.ReplicaDirectoryID, state.LogEndOffset = m.Node, directoryID(m), -1
+	for _, m := range v.all() {
+		state := kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
+		state.ReplicaID, state.ReplicaDirectoryID, state.LogEndOffset = m.Node, directoryID(&m), -1
 		state.LastFetchTimestamp, state.LastCaughtUpTimestamp = -1, -1
 		if !m.LastContact.IsZero() {
 			state.LogEndOffset, state.LastFetchTimestamp = int64(m.Last), m.LastContact.UnixMilli()
 		}
 		if m.InSync {
 			state.LastCaughtUpTimestamp = state.LastFetchTimestamp
+		} else if standby, _ := v.Standby(m.Node); !standby.CurrentAt.IsZero() {
+			state.LastCaughtUpTimestamp = standby.CurrentAt.UnixMilli()
 		}
 		if m.Voter {
 			a.CurrentVoters = append(a.CurrentVoters, state)

@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/clientlog"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
+	"github.com/oncelog/oncelog/internal/cluster/member"
 	"github.com/oncelog/oncelog/internal/cluster/node"
 )
 
@@ -22,14 +23,26 @@ import (
 const changeMax = 30 * time.Second
 
 // addRaftVoter answers AddRaftVoter, which adds a node or changes its address. The node votes when
-// it has caught up, so unlike with Kafka it is started afterwards.
+// it has caught up, so unlike with Kafka it is started afterwards. With member.RoleTag, it adds a standby or changes a role.
 func addRaftVoter(c *call, req *kmsg.AddRaftVoterRequest) *kmsg.AddRaftVoterResponse {
 	err := c.changeCluster(req.ClusterID, func(ctx context.Context) error {
-		if len(req.Listeners) != 1 {
+		tag, hasRole := findTag(&req.UnknownTags, member.RoleTag)
+		role := string(tag)
+		standby := role == member.RoleStandby
+		switch {
+		case hasRole && !standby && role != member.RoleVoter:
+			return refusal.New(errorcode.InvalidRequest, "the role of a node is voter or standby")
+		case hasRole && len(req.Listeners) == 0:
+			return c.audit.logChange(c.cluster.node.SetStandby(ctx, req.VoterID, standby), roleChanged, "node", req.VoterID, "role", role)
+		case len(req.Listeners) != 1:
 			return refusal.New(errorcode.InvalidRequest, "a node has one listener for the other nodes")
 		}
 		address := net.JoinHostPort(req.Listeners[0].Host, strconv.Itoa(int(req.Listeners[0].Port)))
-		return c.audit.logChange(c.cluster.member.Add(ctx, req.VoterID, address), nodeAdded, "node", req.VoterID,
+		change := nodeAdded
+		if standby {
+			change = standbyAdded
+		}
+		return c.audit.logChange(c.cluster.member.Add(ctx, req.VoterID, address, standby), change, "node", req.VoterID,
 			"address",
 			clientlog.Shorten(address))
 	})
@@ -39,8 +52,10 @@ func addRaftVoter(c *call, req *kmsg.AddRaftVoterRequest) *kmsg.AddRaftVoterResp
 // removeRaftVoter answers RemoveRaftVoter. Without a directory id it removes the node with any.
 func removeRaftVoter(c *call, req *kmsg.RemoveRaftVoterRequest) *kmsg.RemoveRaftVoterResponse {
 	err := c.changeCluster(req.ClusterID, func(ctx context.Context) error {
-		if m, found := c.cluster.look().Member(req.VoterID); found && req.VoterDirectoryID != [16]byte{} && req.VoterDirectoryID != directoryID(&m) {
-			return refusal.New(errorcode.VoterNotFound, fmt.Sprintf("node %d has another directory id", req.VoterID))
+		for _, m := range c.cluster.look().all() {
+			if m.Node == req.VoterID && req.VoterDirectoryID != [16]byte{} && req.VoterDirectoryID != directoryID(&m) {
+				return refusal.New(errorcode.VoterNotFound, fmt.Sprintf("node %d has another directory id", req.VoterID))
+			}
 		}
 		return c.audit.logChange(c.cluster.node.Remove(ctx, req.VoterID), nodeRemoved, "node", req.VoterID)
 	})
@@ -67,7 +82,7 @@ func (c *call) moveLead(partition int32, replicas []int32) error {
 // raiseLevel raises the feature level of the cluster, to the highest that all members support.
 func (c *call) raiseLevel(level int16, validateOnly bool) error {
 	v := c.cluster.look()
-	oldest := slices.MinFunc(v.Members, func(a, b node.MemberStatus) int { return a.LevelMax - b.LevelMax })
+	oldest := slices.MinFunc(v.all(), func(a, b node.MemberStatus) int { return a.LevelMax - b.LevelMax })
 	switch {
 	case int(level) == v.Level:
 		return nil

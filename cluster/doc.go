@@ -17,6 +17,8 @@
 // Restart a node with the same options. The cluster forms when all nodes are running, and one of them
 // may bring an existing store. A node with an empty directory copies the store from the others.
 //
+// A standby at a second site takes over after the loss of the first one; see Node.AddStandby and Failover.
+//
 // Only the leader can write. A Forwarder passes HTTP requests from any node to the leader, as in the
 // key-value service in examples/kv. For Kafka clients, run a broker on each node with
 // broker.Options.Cluster. docs/concepts/replication.md describes the guarantees, and

@@ -54,7 +54,8 @@ var (
 	ErrUnknownNode   = node.ErrUnknownNode   // the cluster has no node with that number
 	ErrDuplicateNode = node.ErrDuplicateNode // another node has that number or address
 	ErrMisconfigured = node.ErrMisconfigured // the number, list or directory does not fit the other nodes
-	ErrRemoved       = node.ErrRemoved       // this node was removed from its cluster
+	ErrRemoved       = node.ErrRemoved       // this node was removed from its cluster, or a standby has taken over from that
+	ErrDamaged       = node.ErrDamaged       // Failover has found damage; repair the directory, and call it again
 )
 
 // Node is one node of a cluster. All methods are safe for concurrent use.
@@ -141,12 +142,32 @@ func within(ctx context.Context, r *node.Role, f func(context.Context, *oncelog.
 // Errors: ErrNoLeader, ErrClosed, that of ctx.
 func (n *Node) Confirm(ctx context.Context) error { return n.node().Confirm(ctx) }
 
-// Add adds a node to the cluster, or changes its address. Start that node afterwards: it copies the
-// store, and votes when it has caught up. Like the other changes, Add can be called on any node.
+// Add adds a node to the cluster, or changes the address of a member, which keeps its role. Start that node afterwards:
+// it copies the store, and votes when it has caught up. Like the other changes, Add can be called on any node.
 //
 // Errors: ErrRefused, ErrDuplicateNode, ErrNoLeader, ErrUnreachable, ErrClosed, that of ctx.
 func (n *Node) Add(ctx context.Context, number int32, address string) error {
-	return n.member().Add(ctx, number, address)
+	return n.member().Add(ctx, number, address, false)
+}
+
+// AddStandby is Add for a standby: a node at a second site that gets all committed records, but never votes or leads,
+// and for which nothing waits. Follow reads from it, and Failover lets it take over. It needs feature level 5.
+//
+// Errors: those of Add.
+func (n *Node) AddStandby(ctx context.Context, number int32, address string) error {
+	return n.member().Add(ctx, number, address, true)
+}
+
+// SetStandby makes a node a standby, unless it leads or the rest would have no majority in sync. With false, it gives a
+// standby that is current a vote, and returns when that node is in sync. Together with Transfer, it moves a cluster to
+// another site without loss.
+//
+// Errors: those of Remove.
+func (n *Node) SetStandby(ctx context.Context, number int32, standby bool) error {
+	if err := n.node().SetStandby(ctx, number, standby); err != nil || standby {
+		return err
+	}
+	return n.node().AwaitVote(ctx, number)
 }
 
 // Remove takes a node out of the cluster, unless the rest would have no majority in sync. If that

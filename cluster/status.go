@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"math"
 	"slices"
 	"time"
 )
@@ -14,6 +15,8 @@ type Status struct {
 	Commit  uint64 // index of the last entry that is on a majority
 	Level   int    // the feature level; see Node.Upgrade
 	Members []MemberStatus
+	// Standbys are not in Members, and count for nothing else in the status.
+	Standbys []StandbyStatus
 
 	Tolerates int    // how many more nodes may fail; -1: no majority is in sync
 	Full      bool   // records are refused, because disks are nearly full
@@ -54,6 +57,20 @@ type MemberStatus struct {
 	SlowCopy    bool      // it copies the store, and has not gained on the current writes for 15 s
 }
 
+// StandbyStatus is what a node knows of a standby, or a standby of itself.
+type StandbyStatus struct {
+	Node    int32
+	Address string
+	Version string // of oncelog, at the last contact
+	// Lag is never too low: a failover has all that was acknowledged more than so long ago. It is LagUnknown until the
+	// standby has been current once since its start.
+	Lag     time.Duration
+	Problem string // why a failover would fail or lose more than a minute, and what to do; "": there is none
+}
+
+// LagUnknown is the lag of a standby that may lack any record.
+const LagUnknown time.Duration = math.MaxInt64
+
 // Status returns the status of the cluster, with the nodes sorted by number.
 func (n *Node) Status() Status {
 	s := n.node().StatusNow()
@@ -66,7 +83,19 @@ func (n *Node) Status() Status {
 			LastContact: m.LastContact, State: m.State.String(), Last: m.Last, Lag: m.Lag, Version: m.Version, LevelMax: m.LevelMax,
 			FreeBytes: m.FreeBytes, Damaged: m.Damaged, SlowCopy: m.SlowCopy, URL: m.URL})
 	}
+	for _, m := range s.Standbys {
+		lag := LagUnknown
+		if !m.CurrentAt.IsZero() {
+			lag = time.Since(m.CurrentAt)
+		}
+		status.Standbys = append(status.Standbys, StandbyStatus{Node: m.Node, Address: m.Address, Version: m.Version, Lag: lag, Problem: m.Problem})
+	}
 	return status
+}
+
+// IsStandby reports whether the node that reports the status is a standby.
+func (s Status) IsStandby() bool {
+	return slices.ContainsFunc(s.Standbys, func(m StandbyStatus) bool { return m.Node == s.Node })
 }
 
 // InSync reports whether the node that reports the status is in sync.
@@ -74,7 +103,7 @@ func (s Status) InSync() bool {
 	return slices.ContainsFunc(s.Members, func(m MemberStatus) bool { return m.Node == s.Node && m.InSync })
 }
 
-// AllInSync reports whether all nodes are in sync.
+// AllInSync reports whether all nodes are in sync, apart from standbys.
 func (s Status) AllInSync() bool {
 	return len(s.Members) > 0 && !slices.ContainsFunc(s.Members, func(m MemberStatus) bool { return !m.InSync })
 }

@@ -166,7 +166,7 @@ func TestCluster_Life(t *testing.T) {
 	s.holdAndEnd(1)
 	s.want(2, "node 7", "cluster lead 7 --server HOST:19091")
 	s.want(2, "node 7", "cluster remove 7 --server HOST:19091")
-	s.want(0, `"level":4`, "cluster upgrade --server HOST:19091 -o json")
+	s.want(0, `"level":5`, "cluster upgrade --server HOST:19091 -o json")
 	s.want(0, "copy", "backup --peer HOST:19192 --cluster-key DIR/key.pem DIR/copy")
 	wantPrivate(t, filepath.Join(s.dir, "copy"))
 	s.want(2, "key", "backup --peer HOST:19192 DIR/none")

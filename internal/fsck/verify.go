@@ -100,7 +100,7 @@ func (v *Verifier) checkSmallFiles(d *datadir.Dir) {
 			continue
 		}
 		err := datadir.CheckFile(v.FS, v.Dir, name)
-		if v.CheckNode != nil && (name == layout.Node || name == layout.Detaching) {
+		if v.CheckNode != nil && (name == layout.Node || name == layout.Detaching || name == layout.Failover) {
 			err = v.CheckNode(v.FS, filepath.Join(v.Dir, name))
 		}
 		if err != nil {

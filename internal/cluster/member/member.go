@@ -42,6 +42,7 @@ type Options struct {
 // Guest is what a broker adds to its node. The fields are those of node.Options.
 type Guest struct {
 	Info   []byte
+	Timers string
 	Answer func(ctx context.Context, from int32, request []byte) ([]byte, error)
 }
 
@@ -139,6 +140,7 @@ func Open(dir string, o Options, g Guest) (*Member, error) {
 	logger := m.Logger()
 	m.node, err = node.Open(dir, node.Options{
 		Node: o.Node, Peers: maps.Clone(o.Peers), Transport: t, Store: o.Store, Version: version.String(), Info: g.Info, Answer: g.Answer,
+		Timers:             g.Timers,
 		Events:             func(e node.Event) { logger.Log(context.Background(), e.Level(), e.String()) },
 		CopyBytesPerSecond: o.CopyBytesPerSecond, FreeBytesMin: o.FreeBytesMin, BufferBytes: o.BufferBytes, URL: strings.TrimRight(o.URL, "/"),
 	})
@@ -178,9 +180,12 @@ func (m *Member) URL() string { return m.url }
 func (m *Member) Logger() *slog.Logger { return cmp.Or(m.logger, slog.New(slog.DiscardHandler)) }
 
 // Add adds a node, if this one may dial its address.
-func (m *Member) Add(ctx context.Context, id int32, address string) error {
+func (m *Member) Add(ctx context.Context, id int32, address string, standby bool) error {
 	if err := checkPeer(m.security, address); err != nil {
 		return fmt.Errorf("%w: %w", node.ErrRefused, err)
+	}
+	if standby {
+		return m.node.AddStandby(ctx, id, address)
 	}
 	return m.node.Add(ctx, id, address)
 }

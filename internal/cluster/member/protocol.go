@@ -10,6 +10,11 @@ const (
 	// OutdatedTag is an empty tagged field of Metadata. If the request has it, a node without a leader describes
 	// the topics that it has, even if no leader has confirmed it since its start.
 	OutdatedTag = 10_000
+	// RoleTag is a tagged field of AddRaftVoter, with RoleStandby or RoleVoter. With a listener, the request adds a node
+	// in that role. Without one, it changes the role of a member.
+	RoleTag     = 10_000
+	RoleStandby = "standby"
+	RoleVoter   = "voter"
 	// Feature is the name of the feature level in ApiVersions and UpdateFeatures.
 	Feature = "oncelog.cluster.version"
 )

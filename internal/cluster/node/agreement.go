@@ -78,7 +78,7 @@ func (l *loop) disagreements(own *protocol.Greeting) (texts []string) {
 	names := slices.Sorted(maps.Keys(own.Settings))
 	for _, m := range l.contacts.newest.List {
 		x, alive := l.contactOf(m)
-		if m.Node == l.o.Node || !alive {
+		if m.Node == l.o.Node || !alive || m.Standby || l.isStandby() { // A standby reports its differences as its problem.
 			continue
 		}
 		if x.said.Clock != nil {

@@ -20,6 +20,7 @@ func (n *Node) keepCheckpoints() {
 	last := n.tasks.now()
 	removals := removalWatch{at: last}
 	var rolls rollWatch
+	var bucket bucketWatch
 	for ok := true; ok; ok = n.tasks.sleep(n.keeping, checkInterval) {
 		free := n.measureSpace()
 		n.hold(func(h *holding) { h.free = free })
@@ -32,6 +33,7 @@ func (n *Node) keepCheckpoints() {
 		}
 		removals.look(n, o)
 		rolls.look(n, o)
+		bucket.look(n, o)
 		interval := cmp.Or(n.o.Store.CheckpointInterval, checkpointInterval)
 		p, h := n.shared()
 		if refuses := o.IsFull(); refuses != h.refuses {

@@ -32,13 +32,7 @@ type read struct {
 func (n *Node) Confirm(ctx context.Context) error {
 	during, cancel := n.during(ctx)
 	defer cancel()
-	n.mu.Lock()
-	if n.nextRead == nil {
-		n.nextRead = &read{outcome: newOutcome()}
-		n.inbox.bell.ring()
-	}
-	r := n.nextRead
-	n.mu.Unlock()
+	r := n.joinRead()
 	if !n.tasks.wait(during, r.done, n.tasks.now().Add(confirmTimeout)) {
 		return n.whyEnded(ctx, fmt.Errorf("%w has confirmed the read within %v", ErrNoLeader, confirmTimeout))
 	}
@@ -58,6 +52,17 @@ func (n *Node) Confirm(ctx context.Context) error {
 			return n.whyEnded(ctx, fmt.Errorf("%w: %w", ErrNoLeader, err))
 		}
 	}
+}
+
+// joinRead returns a question that is asked after the call.
+func (n *Node) joinRead() *read {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.nextRead == nil {
+		n.nextRead = &read{outcome: newOutcome()}
+		n.inbox.bell.ring()
+	}
+	return n.nextRead
 }
 
 func (n *Node) settle(ctx context.Context, o *opening) error {

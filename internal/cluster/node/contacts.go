@@ -118,6 +118,7 @@ func (l *loop) answered(address string, g *protocol.Greeting, err error) {
 	if _, trusted := l.trust[address]; x == nil || !trusted {
 		return
 	}
+	l.retireIfSucceeded(address, g, err)
 	if (x.err == nil) != (err == nil) {
 		l.touch()
 	}
@@ -228,14 +229,14 @@ func (l *loop) replicaOf(m protocol.Member) *protocol.Greeting {
 
 // neededBy returns the index up to which some of the other members need no entries. A member that has never
 // answered needs all of them.
-func (l *loop) neededBy(counts func(*contact) bool) uint64 {
+func (l *loop) neededBy(counts func(protocol.Member, *contact) bool) uint64 {
 	needs := uint64(math.MaxUint64)
 	for _, m := range l.state.Members.List {
 		x, _ := l.contactOf(m)
 		if x == nil {
 			x = neverHeard
 		}
-		if m.Node != l.o.Node && m.Replica != 0 && counts(x) {
+		if m.Node != l.o.Node && m.Replica != 0 && counts(m, x) {
 			needs = min(needs, x.said.Needs)
 		}
 	}

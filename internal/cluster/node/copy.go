@@ -23,6 +23,9 @@ func (n *Node) serveCopy(raw *stream, r request) error {
 			return raw.writeJSON(replyOf(fmt.Errorf("node %d may lack acknowledged records: %w", n.o.Node, err)))
 		}
 	}
+	if err := n.checkStandbyCopy(r); err != nil {
+		return raw.writeJSON(replyOf(err))
+	}
 	o := n.borrowAt(n.running, r.Index, n.tasks.now().Add(catchUpTimeout))
 	if o == nil {
 		return raw.writeJSON(replyOf(fmt.Errorf("node %d has no open store with entry %d", n.o.Node, r.Index)))
@@ -37,15 +40,22 @@ func (n *Node) serveCopy(raw *stream, r request) error {
 		extra = n.pace.begin(r.From)
 		defer n.pace.end(r.From, extra)
 	}
+	isAwaited := r.Kind == kindCopy && r.Standby == nil
+	endsAt := n.tasks.now().Add(standbyCopyMax)
 	err := s.writeJSON(reply{Beats: true})
 	for question := []byte(nil); err == nil; {
 		question, err = s.read(question, replica.RequestBytesMax)
-		if err == nil && len(question) > 0 {
-			leave := n.tasks.alone()
-			answer := source.Answer(o.ctx, question)
-			leave()
-			err = n.writePaced(o.ctx, s, extra, answer)
+		if err != nil || len(question) == 0 {
+			continue
 		}
+		if r.Standby != nil && !replica.AsksForMore(question) && n.tasks.now().After(endsAt) {
+			n.pauseStandbyCopy(r.From, o, s, source)
+			return nil
+		}
+		leave := n.tasks.alone()
+		answer := source.Answer(o.ctx, question)
+		leave()
+		err = n.writePaced(o.ctx, s, extra, isAwaited, answer)
 	}
 	if err == io.EOF || o.ctx.Err() != nil {
 		return nil
@@ -53,13 +63,14 @@ func (n *Node) serveCopy(raw *stream, r request) error {
 	return fmt.Errorf("send a copy: %w", err)
 }
 
-func (n *Node) writePaced(ctx context.Context, s *stream, extra *allowance, b []byte) error {
+// writePaced writes an answer within the limit of copies. isAwaited is set if the target may be needed for a majority.
+func (n *Node) writePaced(ctx context.Context, s *stream, extra *allowance, isAwaited bool, b []byte) error {
 	if _, err := s.Write(binary.BigEndian.AppendUint32(nil, uint32(len(b)))); err != nil {
 		return err
 	}
 	for len(b) > 0 {
 		size, pause := len(b), time.Duration(0)
-		if extra == nil || n.Status().Tolerates >= 0 { // Without a majority in sync, the clients may be waiting for this copy.
+		if !isAwaited || n.Status().Tolerates >= 0 { // Without a majority in sync, the clients may be waiting for this copy.
 			size, pause = n.pace.next(extra, len(b))
 		}
 		if pause > 0 && !n.tasks.sleep(ctx, pause) {
@@ -95,11 +106,15 @@ func (s *stream) asPeer(t tasks, r request) (replica.Peer, error) {
 			}
 		}
 	})
+	read := func() ([]byte, error) { return s.read(nil, replica.AnswerBytesMax) }
+	if r.Standby != nil {
+		return (&readAhead{write: write, read: read}).ask, nil
+	}
 	return func(_ context.Context, question []byte) ([]byte, error) {
 		if err := write(question); err != nil {
 			return nil, err
 		}
-		return s.read(nil, replica.AnswerBytesMax)
+		return read()
 	}, nil
 }
 
@@ -207,6 +222,7 @@ func (k *keeper) pullFrom(node int32, index uint64, got func(int), do func(conte
 	return do(k.keeping, func(ctx context.Context, question []byte) ([]byte, error) {
 		leave() // the store holds no lock while it waits, and the source may need an answer of this node first
 		defer func() { leave = k.tasks.alone() }()
+		k.takeOfferEarly()
 		answer, err := peer(ctx, question)
 		got(len(answer))
 		return answer, err
@@ -291,7 +307,7 @@ const healFirstTimeout = 5 * time.Second
 // partition misses its entries, and can then only be replaced by that of a node which has not missed them.
 // After a power loss with damage on all nodes there would be none.
 func (k *keeper) healFirst() {
-	if len(k.Status().Members) < 2 || !k.store.HasUnopened() {
+	if s := k.Status(); len(s.Members) < 2 && !s.IsStandby() || !k.store.HasUnopened() {
 		return
 	}
 	defer k.serveWhileRepairing()()

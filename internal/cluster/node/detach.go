@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"math"
 	"path/filepath"
+	"strings"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/cluster/nodefile"
@@ -31,6 +32,27 @@ type Detached struct {
 	Torn []string
 }
 
+// tornLinesMax limits the lines of datadir.TornFile that an error repeats.
+const tornLinesMax = 10
+
+// Loss returns an error if the detached store in a directory lacks something that the node had acknowledged, or
+// may have parts of transactions.
+func (d Detached) Loss(dir string) error {
+	var errs []error
+	if d.Lost != nil {
+		errs = append(errs, fmt.Errorf("what came after entry %d is lost, because the node's files were damaged: %w", d.Last, d.Lost))
+	}
+	if len(d.Damaged) > 0 {
+		errs = append(errs, fmt.Errorf("%d partitions, such as %s, were damaged and may lack records", len(d.Damaged), d.Damaged[0]))
+	}
+	if len(d.Torn) > 0 {
+		shown := d.Torn[:min(len(d.Torn), tornLinesMax)]
+		errs = append(errs, fmt.Errorf("transactions may be incomplete. %s lists what is missing, and 'oncelog verify' reports damage until you remove it:\n  %s",
+			filepath.Join(dir, datadir.TornFile), strings.Join(shown, "\n  ")))
+	}
+	return errors.Join(errs...)
+}
+
 // Detach makes the directory of a stopped member a plain store, with all entries of its Raft log. The store has whole
 // transactions, unless the result says what is missing. If Detach is interrupted, call it again before anything else
 // is done with the directory.
@@ -44,7 +66,10 @@ func Detach(ctx context.Context, dir string, o oncelog.Options) (found Detached,
 	if err != nil {
 		return found, err
 	}
-	if found, err = detach(ctx, d); err != nil {
+	if err = datadir.RefuseFailover(d.FS(), d.Path()); err == nil {
+		found, err = detach(ctx, d)
+	}
+	if err != nil {
 		err = fmt.Errorf("detach %s: %w", dir, err)
 	}
 	if vfs.IsFull(err) {
@@ -95,7 +120,10 @@ func RefuseUntracked(fsys vfs.FS, dir string) error {
 	return nil // reading the partitions does not depend on that file
 }
 
-var errNoData = fmt.Errorf("%w: the node has no data, because it has not got any from its cluster yet; use another node or a backup", ErrRefused)
+var (
+	errNoData = fmt.Errorf("%w: the node has no data, because it has not got any from its cluster yet; use another node or a backup", ErrRefused)
+	errPlain  = fmt.Errorf("%w: the directory is a plain store already", ErrRefused)
+)
 
 // detachment is one call of detach.
 type detachment struct {
@@ -154,7 +182,7 @@ func (d *detachment) readState() (err error) {
 func (d *detachment) release(survey replica.Survey) error {
 	switch {
 	case errors.Is(d.Lost, fs.ErrNotExist):
-		return fmt.Errorf("%w: the directory is a plain store already", ErrRefused)
+		return errPlain
 	case survey.Topics == 0 && !d.resumed:
 		return errNoData
 	case d.state.Begun:
@@ -220,6 +248,10 @@ func (d *detachment) applyLog(ctx context.Context, r *replica.Replica) error {
 	d.Term, d.Commit = max(d.Term, last.Term), max(d.log.Progress().Commit, r.Applied())
 	// The node may have taken an offer before its copy. Only the node file shows that until the next log has begun.
 	origin := d.state.OriginIndex
+	if d.state.StoreBehind && origin > r.Applied() { // No entry of this log is needed for whole transactions.
+		d.Commit = r.Applied()
+		return nil
+	}
 	lacksOrigin := origin > r.Applied() && !d.state.Founds && !r.NeedsCopy() // An incomplete store reports itself.
 	if d.Lost == nil && lacksOrigin {
 		d.Lost = fmt.Errorf("the node has given up the entries %d to %d for a copy that it has not finished", r.Applied()+1, origin)

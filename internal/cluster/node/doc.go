@@ -197,6 +197,26 @@
 // A node without space for a copy also gives up entries that a majority has without it; see shed.go. Until the copy is
 // complete, a detach of that node reports them as lost.
 //
+// # Standbys
+//
+// A standby is a learner that gets only committed entries, and no vote by itself. It therefore holds a prefix of all
+// appends, and a failover is a detach followed by the founding of a cluster of one voter; see failover.go. These rules keep
+// it from harming the voters, and keep it able to take over:
+//
+//   - It is not in Status.Members, so nothing waits for it or copies from it. The log keeps only Options.KeepBytes for it,
+//     and an erasure waits for it as for a node that is down.
+//   - The loop never reads its entries; see standby_feed.go.
+//   - It takes new entries while it copies, once its store no longer needs the old log. They get at most half of its free
+//     space. The source interrupts its copy each hour in order to erase; see standby_copy.go.
+//   - It never gives up its rollback point, sheds no entries, and never unblocks a leader. Without space it waits.
+//   - It notices if the disk of a sole voter was set back; see standby_starts.go.
+//   - Its lag is never understated; see standby_lag.go.
+//   - It compacts its partitions before it gets a vote; see standby.go.
+//   - The nodes of the old cluster stop for good when they reach its successor; see retire.go.
+//
+// Sending uncommitted entries would lower the lag by one commit, but the loop would have to read them before they can be
+// replaced. No failover is automatic, because two sites cannot distinguish a lost site from a cut link.
+//
 // # Damage
 //
 // Every failed read of a segment is recorded in oncelog.applied as damage, unless a shortage has caused it. Each node

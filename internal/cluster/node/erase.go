@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
 )
 
@@ -127,5 +128,10 @@ func (l *loop) erasable() uint64 {
 	}
 	_, absence := l.erasureTimes()
 	hasJustStarted := l.now.Sub(l.started) < absence // The other members may be starting too.
-	return min(e.upTo, l.neededBy(func(x *contact) bool { return hasJustStarted || l.now.Sub(x.heard) < absence }))
+	return min(e.upTo, l.neededBy(func(m protocol.Member, x *contact) bool {
+		if m.Standby && l.now.Sub(e.began) >= absence { // However slow its link is, it counts as down by now.
+			return false
+		}
+		return hasJustStarted || l.now.Sub(x.heard) < absence
+	}))
 }

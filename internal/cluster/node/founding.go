@@ -124,6 +124,8 @@ func (l *loop) misfit(g *protocol.Greeting) error {
 	switch {
 	case g.Started == l.started.UnixNano() && g.Replica == l.state.Replica: // this node, under another address
 		return nil
+	case slices.Contains(l.contacts.newest.Predecessors, g.Founding):
+		return errors.New("it belongs to the cluster from which this one has taken over; stop it, and keep its directory")
 	case !fresh && !otherFresh && g.Founding != l.state.Founding:
 		return errors.New("it belongs to another cluster; correct its list of nodes, or stop it and move its directory aside, so that it joins this cluster")
 	case g.Node == l.o.Node:

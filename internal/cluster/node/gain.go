@@ -72,7 +72,8 @@ func (g *gain) update(now time.Time, copies, inSync bool, received int64) {
 func (l *loop) watchCopy() {
 	_, h := l.shared()
 	status := l.Status()
-	copies := h.overtakes && status.Leader >= 0 // Without a leader there are no writes to gain on.
+	// Without a leader there are no writes to gain on, and a standby takes them beside its copy.
+	copies := h.overtakes && status.Leader >= 0 && !status.IsStandby()
 	l.gain.update(l.now, copies, status.InSync(), l.received.Load())
 	if l.gain.losing {
 		l.warn(EventCopySlow, DescribeSlowCopy(l.o.Node))

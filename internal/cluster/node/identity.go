@@ -17,6 +17,7 @@ import (
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
 	"github.com/oncelog/oncelog/internal/cluster/replica"
+	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -55,6 +56,9 @@ func newLoop(n *Node) (*loop, error) {
 		contacts: contacts{byAddress: map[string]*contact{}}, trust: trust{}, report: newReport(n.o.listed(), n.dir.DeletingSettings(), now)}
 	l.flushes.gate.Always = vfs.TuningOf(n.dir.FS()).Overlap
 	l.bulk.init(n.dir)
+	if err := datadir.RefuseFailover(n.dir.FS(), n.dir.Path()); err != nil {
+		return nil, err
+	}
 	state, lost, err := readState(n.dir)
 	if err != nil {
 		return nil, err
@@ -75,6 +79,8 @@ func newLoop(n *Node) (*loop, error) {
 	case lost != nil:
 		l.state.Founding = survey.Cluster
 		err = l.dropReplica(lost)
+	case state.Retired:
+		err = errRetired
 	case state.Node != n.o.Node:
 		err = fmt.Errorf("%w: this is the directory of node %d, not of node %d; start it with its own number, or keep it and give node %[3]d another directory",
 			ErrMisconfigured, state.Node, n.o.Node)
@@ -137,10 +143,13 @@ func (l *loop) trySave() error {
 }
 
 // newReplica returns a Raft id that was never used.
-func (l *loop) newReplica() uint64 {
+func (l *loop) newReplica() uint64 { return randomID() }
+
+// randomID returns a number that is neither 0 nor one of the highest, which Raft reserves.
+func randomID() uint64 {
 	var b [8]byte
-	_, _ = rand.Read(b[:])                      // it never fails
-	return binary.BigEndian.Uint64(b[:])>>2 | 1 // neither 0 nor one of the highest, which Raft reserves
+	_, _ = rand.Read(b[:]) // it never fails
+	return binary.BigEndian.Uint64(b[:])>>2 | 1
 }
 
 // dropReplica gives up the Raft id, because the node may have forgotten what it promised under it.
@@ -148,8 +157,10 @@ func (l *loop) newReplica() uint64 {
 func (l *loop) dropReplica(cause error) error {
 	l.event(EventReplicaDropped, "node %d joins the cluster again as a new replica, and keeps its partitions: %v", l.o.Node, cause)
 	l.rest()
-	l.state = nodefile.State{Node: l.o.Node, Founding: l.state.Founding, Replica: l.newReplica(), StoreAhead: true, Dismissed: l.state.Dismissed}
+	l.state = nodefile.State{Node: l.o.Node, Founding: l.state.Founding, Replica: l.newReplica(), StoreAhead: true, Dismissed: l.state.Dismissed,
+		Follows: l.state.Follows}
 	l.commit = 0
+	l.lag, l.start = lag{}, protocol.Start{}
 	if err := l.log.Forget(); err != nil {
 		return err
 	}
@@ -199,10 +210,14 @@ func (l *loop) takeOffer() {
 	if _, h := l.shared(); index <= l.commit {
 		l.offer = nil
 	} else if index <= h.checkpoint {
-		_ = l.raft.Step(l.offer) // it refuses only answers
-		l.taken = l.offer
-		l.offer = nil
+		l.stepOffer()
 	}
+}
+
+func (l *loop) stepOffer() {
+	_ = l.raft.Step(l.offer) // it refuses only answers
+	l.taken = l.offer
+	l.offer = nil
 }
 
 // unblockLeader runs after a copy has failed, for whatever reason. A new leader has all committed entries, but learns
@@ -220,7 +235,7 @@ func (l *loop) unblockLeader() {
 	s := l.Status()
 	leader, _ := s.Member(s.Leader)
 	hasCommitted := l.offer.GetSnapshot().GetMetadata().GetTerm() == l.offer.GetTerm() // in its term, before the offer
-	if l.offer == nil || hasCommitted || leader.State != StateFollower || l.leaving {
+	if l.offer == nil || hasCommitted || leader.State != StateFollower || l.leaving || l.isStandby() {
 		return
 	}
 	l.event(EventCopy, "node %d takes entries before it has copied the store, because the leader cannot commit without it", l.o.Node)
@@ -241,6 +256,7 @@ func (l *loop) install(s *pb.Snapshot) error {
 		return err
 	}
 	l.state.OriginIndex, l.state.OriginTerm, l.state.Begun = s.Metadata.GetIndex(), s.Metadata.GetTerm(), false
+	l.state.StoreBehind = l.takesEarly
 	if err := l.setMembers(members); err != nil {
 		return err
 	}
@@ -264,6 +280,10 @@ func (l *loop) checkPlace() error {
 	}
 	if l.now.Sub(l.started) < refusalDelay && (errors.Is(err, ErrMisconfigured) || errors.Is(err, ErrRemoved)) {
 		return nil
+	}
+	if me, _ := l.state.Members.ByNode(l.o.Node); errors.Is(err, ErrRemoved) && me.Standby {
+		l.state.Removed = true
+		return errors.Join(err, l.trySave())
 	}
 	return err
 }

@@ -219,4 +219,6 @@ func (r receiver) Lost(address string) {
 	r.n.inbox.offer(item{do: func(l *loop) { l.lost(address) }}, 0)
 }
 
+func (r receiver) Predecessors() []protocol.Founding { return r.n.Status().predecessors }
+
 func (r receiver) Serve(s protocol.Stream) error { return r.n.serve(s) }

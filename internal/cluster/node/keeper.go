@@ -240,12 +240,15 @@ func (k *keeper) serve() error {
 		rollbackUntil, mayRollBack := k.store.RollbackUntil()
 		// A new leader may have to send a copy before it learns which of its entries are committed.
 		hasEntries := p.commit >= rollbackUntil || (p.elected && last.Index >= rollbackUntil)
+		hasBacklog := base.Index <= applied && applied < p.commit && !mayRollBack && !k.store.NeedsCopy()
 		var err error
 		switch {
+		case p.standby && hasBacklog && p.offer > h.checkpoint: // Its rollback point must not need the log.
+			err = k.apply(applied+1, p.commit)
 		case p.offer > h.checkpoint || p.commit > 0 && (applied < base.Index || k.store.NeedsCopy()):
 			k.copyStore(max(p.offer, applied, base.Index, k.store.Goal()))
 			goal = 0
-		case k.crowded && applied < p.commit && len(k.sources()) > 0:
+		case k.crowded && !p.standby && applied < p.commit && len(k.sources()) > 0:
 			k.copyStore(p.commit)
 			k.crowded, goal = false, 0
 		case k.sheds: // The loop may have given up entries meanwhile, so the cases above are tested again.
@@ -265,7 +268,7 @@ func (k *keeper) serve() error {
 		case applied < p.commit:
 			err = k.apply(max(applied, base.Index)+1, p.commit)
 		case p.logFullAt != k.logFullAt:
-			if k.logFullAt = p.logFullAt; !p.mayLead && len(k.sources()) > 0 {
+			if k.logFullAt = p.logFullAt; !p.mayLead && !p.standby && len(k.sources()) > 0 {
 				k.copyStore(applied)
 			}
 		default:

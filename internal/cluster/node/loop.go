@@ -33,6 +33,8 @@ const (
 	// awayBacklogBytesMax is that limit while the store is opened or copied, since the cluster may
 	// need this node for its majority meanwhile.
 	awayBacklogBytesMax = 1 << 30
+	// standbyBacklogMax is that limit for a standby, in entries. Each takes some memory.
+	standbyBacklogMax = 1 << 22
 	// termMax is the highest leader epoch.
 	termMax = math.MaxInt32
 )
@@ -76,6 +78,8 @@ type loop struct {
 
 	taken *pb.Message // the last offer that Raft has got, until the leader is known to have the answer; may be nil
 
+	takesEarly bool // see takeOfferEarly
+
 	commitWait commitWait
 	proposals  proposals
 	flushes    flushes
@@ -85,6 +89,10 @@ type loop struct {
 	erasure    erasure
 	shedding   shedding
 	gain       gain
+	feeds      []*feed
+	lag        lag
+	compaction compaction
+	start      protocol.Start // of this process; zero until it is the only voter
 	report     report
 	nextTick   time.Time
 	ticks      int
@@ -108,7 +116,7 @@ func (l *loop) run() (err error) {
 	}
 	if l.running.Err() == nil && l.raft != nil {
 		if err = l.dropResponses(); err == nil {
-			err = l.mark()
+			err = errors.Join(l.mark(), l.saveLag())
 		}
 		if errors.Is(err, raftlog.ErrNoRoom) {
 			err = nil // the next start learns the commit index from the leader
@@ -140,6 +148,9 @@ func (l *loop) turn() error {
 	if err := l.finishPreparation(); err != nil {
 		return err
 	}
+	if l.state.Retired && l.preparation == nil {
+		return errors.Join(errRetired, l.trySave())
+	}
 	if err := l.finishFlushes(); err != nil {
 		return err
 	}
@@ -161,6 +172,7 @@ func (l *loop) turn() error {
 			return err
 		}
 		l.sendDelayed()
+		l.feedStandbys()
 	}
 	if l.report.due {
 		l.publish()
@@ -208,6 +220,10 @@ func (l *loop) tick() error {
 		l.adjustMembers()
 	}
 	if err := errors.Join(l.endStoreAhead(), l.dismiss(), l.watchStalls()); err != nil {
+		return err
+	}
+	l.compactForVote()
+	if err := errors.Join(l.followStarts(), l.sampleLag()); err != nil {
 		return err
 	}
 	if err := l.beginErasure(); err != nil {
@@ -344,11 +360,15 @@ func (l *loop) step(m *pb.Message, share *raftlog.Share) error {
 // isBehind reports whether the store has too much to apply.
 func (l *loop) isBehind() bool {
 	_, h := l.shared()
-	limit := int64(awayBacklogBytesMax)
-	if h.state == StateFollower {
-		limit = backlogBytesMax
+	backlog := l.log.Volume(h.applied, l.commit)
+	switch {
+	case h.state == StateFollower:
+		return backlog > backlogBytesMax
+	case l.isStandby() && h.free >= 0: // The entries that wait for its copy get half of the free space.
+		base, _ := l.log.Bounds()
+		return backlog > h.free || l.commit > max(h.applied, base.Index)+standbyBacklogMax
 	}
-	return l.log.Volume(h.applied, l.commit) > limit
+	return backlog > awayBacklogBytesMax
 }
 
 // releaseShares releases the buffers of this turn, and the entries that no one will read soon.
@@ -379,7 +399,8 @@ func (l *loop) leads() bool { return l.isLeader() && l.proven == l.state.Term }
 // showProgress wakes the keeper if it has something to do.
 func (l *loop) showProgress() {
 	p := progress{member: l.enrolled, commit: l.commit, offer: l.offer.GetSnapshot().GetMetadata().GetIndex(),
-		elected: l.isLeader(), mayLead: l.mayLead(), yield: l.handover != nil, full: l.Status().Full, logFullAt: l.logFullAt, erases: l.erasure.upTo}
+		elected: l.isLeader(), mayLead: l.mayLead(), yield: l.handover != nil, full: l.Status().Full, logFullAt: l.logFullAt, erases: l.erasure.upTo,
+		standby: l.isStandby()}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	old := l.progress

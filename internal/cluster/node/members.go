@@ -19,19 +19,22 @@ var errNotNow = errors.New("cluster: not now")
 // offerTicks is how often a leader repeats a snapshot, which may be lost or held back.
 const offerTicks = 10
 
-// watchFollowers notes which followers are caught up: they have what was committed a tick ago.
+// watchFollowers notes which followers are caught up: they have what was committed half a second ago. One tick would be
+// shorter than the round trip to another site.
 func (l *loop) watchFollowers() {
 	r := &l.report
 	caughtUp := map[uint64]time.Time{}
 	var offered []uint64
 	l.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
-		if caughtUp[id] = r.caughtUp[id]; p.State == tracker.StateReplicate && p.Match >= r.commitAtTick {
+		if caughtUp[id] = r.caughtUp[id]; p.State == tracker.StateReplicate && p.Match >= r.commitAtTicks[0] {
 			caughtUp[id] = l.now
 		} else if p.State == tracker.StateSnapshot && l.ticks%offerTicks == 0 {
 			offered = append(offered, id)
 		}
 	})
-	r.caughtUp, r.commitAtTick = caughtUp, l.commit
+	r.caughtUp = caughtUp
+	newest := copy(r.commitAtTicks[:], r.commitAtTicks[1:])
+	r.commitAtTicks[newest] = l.commit
 	for _, id := range offered {
 		l.raft.ReportSnapshot(id, raft.SnapshotFailure)
 	}
@@ -106,8 +109,8 @@ func (l *loop) adjustMembers() {
 		case m.Replica != 0 && there && g.Replica != m.Replica && l.replicaOf(m) == nil:
 			next.Replica, next.Voter = 0, false
 			l.proposeMembers(pb.ConfChangeRemoveNode, m.Replica, members.With(next))
-		case m.Replica != 0 && !m.Voter && l.isCaughtUp(m):
-			next.Voter = true
+		case m.Replica != 0 && !m.Voter && !m.Standby && l.isCaughtUp(m) && l.replicaOf(m).Compacted >= m.CompactsTo:
+			next.Voter, next.CompactsTo = true, 0
 			l.proposeMembers(pb.ConfChangeAddNode, m.Replica, members.With(next))
 		}
 	}
@@ -120,7 +123,7 @@ func (l *loop) mayChange() bool {
 // proposeMembers proposes new members. For Raft that changes one replica, or none if replica is 0.
 // Raft must be drained.
 func (l *loop) proposeMembers(kind pb.ConfChangeType, replica uint64, members protocol.Members) *outcome {
-	members.Forming = members.Forming && slices.ContainsFunc(members.List, func(m protocol.Member) bool { return !m.Voter })
+	members.Forming = members.Forming && slices.ContainsFunc(members.List, func(m protocol.Member) bool { return !m.Voter && !m.Standby })
 	o := newOutcome()
 	if err := members.Check(); err != nil {
 		o.finish(fmt.Errorf("%w: %w", ErrRefused, err))
@@ -152,6 +155,10 @@ func (l *loop) setMembers(members protocol.Members) error {
 	if l.state.Members = members; members.Index > l.contacts.newest.Index {
 		l.contacts.newest = members
 	}
+	if me, _ := members.ByReplica(l.state.Replica); me.Voter {
+		l.state.Follows = protocol.Following{}
+	}
+	l.noteStart()
 	l.touch()
 	return l.save()
 }
@@ -172,6 +179,8 @@ func describeChange(old, members protocol.Members) string {
 	}
 	for _, m := range members.List {
 		switch was, known := old.ByNode(m.Node); {
+		case !known && m.Standby:
+			return fmt.Sprintf("node %d at %s was added as a standby", m.Node, m.Address)
 		case !known:
 			return fmt.Sprintf("node %d at %s was added", m.Node, m.Address)
 		case was.Address != m.Address:
@@ -180,6 +189,10 @@ func describeChange(old, members protocol.Members) string {
 			return fmt.Sprintf("node %d has lost its state, and is replaced", m.Node)
 		case was.Replica != m.Replica:
 			return fmt.Sprintf("node %d catches up", m.Node)
+		case !was.Standby && m.Standby:
+			return fmt.Sprintf("node %d is a standby", m.Node)
+		case was.Standby && !m.Standby:
+			return fmt.Sprintf("node %d is no standby any more, and votes once it has compacted its partitions", m.Node)
 		case was.Voter != m.Voter:
 			return fmt.Sprintf("node %d has caught up, and votes", m.Node)
 		}
@@ -187,17 +200,23 @@ func describeChange(old, members protocol.Members) string {
 	return fmt.Sprintf("the feature level is %d", members.Level)
 }
 
-// add records a node, or its new address. It joins when it is started.
-func (l *loop) add(node int32, address string) (*outcome, error) {
+// add records a node, or its new address. It joins when it is started. A known node keeps its role.
+func (l *loop) add(node int32, address string, standby bool) (*outcome, error) {
 	members := l.state.Members
 	m, known := members.ByNode(node)
+	if err := CheckStandbyLevel(members.Level); standby && err != nil {
+		return nil, err
+	}
+	if known && standby && !m.Standby {
+		return nil, fmt.Errorf("%w: node %d is a member already, and no standby; take another number, or run `oncelog cluster role %[2]d standby`", ErrDuplicateNode, node)
+	}
 	if other, taken := members.ByAddress(address); taken {
 		return nil, fmt.Errorf("%w: node %d already has the address %s", ErrDuplicateNode, other.Node, address)
 	}
 	if known && (node == l.o.Node && l.o.Peers[node] != address || l.isOurs(l.contacts.answer(m.Address, l.now))) {
 		return nil, fmt.Errorf("%w: node %d is running at %s; take another number, or stop it before its address is changed", ErrDuplicateNode, node, m.Address)
 	}
-	m.Node, m.Address = node, address
+	m.Node, m.Address, m.Standby = node, address, m.Standby || standby
 	return l.proposeMembers(pb.ConfChangeUpdateNode, 0, members.With(m)), nil
 }
 
@@ -207,23 +226,30 @@ func (l *loop) remove(node int32) (*outcome, error) {
 	if err != nil {
 		return nil, err
 	}
-	rest, inSync := l.state.Members.Without(node), 0
+	if err := l.checkSpared(m); err != nil {
+		return nil, fmt.Errorf("%w, or use `oncelog cluster detach` to leave a plain store", err)
+	}
+	if node != l.o.Node {
+		return l.proposeMembers(pb.ConfChangeRemoveNode, m.Replica, l.state.Members.Without(node)), nil
+	}
+	if to, found := l.successor(); found {
+		l.beginHandover(to, EventRole, "it is being removed")
+	}
+	return nil, errNotNow
+}
+
+// checkSpared returns an error unless the other voters have a majority in sync without the vote of a member.
+func (l *loop) checkSpared(m protocol.Member) error {
+	rest, inSync := l.state.Members.Without(m.Node), 0
 	for _, x := range rest.List {
 		if x.Node == l.o.Node || l.isInSync(x) {
 			inSync++
 		}
 	}
 	if inSync < rest.Majority() && m.Voter {
-		return nil, fmt.Errorf("%w: without node %d the voters in sync would be %d, and a majority is %d; wait for the others, or use `oncelog cluster detach` to leave a plain store",
-			ErrRefused, node, inSync, rest.Majority())
+		return fmt.Errorf("%w: without node %d the voters in sync would be %d, and a majority is %d; wait for the others", ErrRefused, m.Node, inSync, rest.Majority())
 	}
-	if node != l.o.Node {
-		return l.proposeMembers(pb.ConfChangeRemoveNode, m.Replica, rest), nil
-	}
-	if to, found := l.successor(); found {
-		l.beginHandover(to, EventRole, "it is being removed")
-	}
-	return nil, errNotNow
+	return nil
 }
 
 func (l *loop) member(node int32) (protocol.Member, error) {
@@ -239,6 +265,9 @@ func (l *loop) transfer(node int32) (*outcome, error) {
 	m, err := l.member(node)
 	if err != nil || node == l.o.Node {
 		return nil, err
+	}
+	if m.Standby {
+		return nil, fmt.Errorf("%w: node %d is a standby, which never leads; run `oncelog cluster role %[2]d voter` first", ErrRefused, node)
 	}
 	if !l.canSucceed(m) {
 		return nil, fmt.Errorf("%w: node %d is not in sync; wait until `oncelog cluster status` shows that it is", ErrRefused, node)

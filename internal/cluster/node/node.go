@@ -42,6 +42,7 @@ type Node struct {
 	pointBy  atomic.Pointer[time.Time] // when a last restore point must leave the rest of its time to Close; nil: never
 	ranFull  atomic.Bool               // the store or the Raft log has lacked space since the last measurement
 	received atomic.Int64              // bytes that have arrived in copies
+	erasing  atomic.Int32              // above 0: the store erases what the copy of a standby has kept
 	closeErr error                     // set before done is closed
 
 	info      []byte          // a copy of Options.Info
@@ -67,6 +68,7 @@ type progress struct {
 	mayLead bool   // the node is Raft's leader, and the store should be promoted
 	yield   bool   // the lead is being handed over
 	full    bool
+	standby bool
 	// logFullAt is when the log has last found no space for entries that others have applied. One of these
 	// may delete records, so the store tries a copy, which deletes first.
 	logFullAt time.Time
@@ -85,6 +87,7 @@ type holding struct {
 	free       int64  // -1: unknown
 	refuses    bool   // the disk refuses what the store needs for records
 	workers    int    // of those two, that have not ended
+	bucket     string // of a standby: why it cannot use the bucket of the store, or ""
 
 	copies, copiedBytes, heals int64
 	erasures                   int64 // of the Raft log that were requested; see removalWatch
@@ -118,6 +121,7 @@ func Open(dir string, o Options) (*Node, error) {
 	d.Confirm, d.Settled = n.Confirm, n.settledElsewhere
 	d.SyncTime = n.syncTimes.Recent
 	d.Level = func() int { return n.Status().Level }
+	d.IsStandby = func() bool { return n.Status().IsStandby() }
 	n.closing, n.abort = context.WithCancel(context.Background())
 	n.running, n.stop = context.WithCancelCause(n.closing)
 	n.keeping, n.stopKeeping = context.WithCancel(n.running)

@@ -12,8 +12,9 @@ import (
 )
 
 // LevelMax is the highest feature level that this program supports. Level 2 adds two-phase commit,
-// level 3 tiered storage and queues, and level 4 writes bulk data once and has the topic configurations of Kafka 4.4.
-const LevelMax = 4
+// and level 3 tiered storage and queues. Level 4 writes bulk data once and has the topic configurations of Kafka 4.4,
+// and level 5 adds standbys.
+const LevelMax = 5
 
 // Limits of what the layers above pass through a node.
 const (
@@ -37,6 +38,7 @@ type Options struct {
 	Version string // of the program
 	URL     string // every node sees it in MemberStatus.URL
 	Info    []byte // every node sees it in MemberStatus.Info
+	Timers  string // that the node runs as the leader; a standby reports if its own differ
 	// Answer serves Node.Call of other nodes. nil: they get an error. ctx ends when the answer has been sent.
 	Answer func(ctx context.Context, from int32, request []byte) ([]byte, error)
 	Events func(Event) // is called concurrently, and must not block; nil: none

@@ -77,8 +77,12 @@ func (n *Node) obey(ctx context.Context, r request) (int, error) {
 			return
 		}
 		switch r.Kind {
-		case kindAdd:
-			o, err = l.add(r.Node, r.Address)
+		case kindAdd, kindAddStandby:
+			o, err = l.add(r.Node, r.Address, r.Kind == kindAddStandby)
+		case kindMakeStandby:
+			o, err = l.makeStandby(r.Node)
+		case kindMakeVoter:
+			o, err = l.makeVoter(r.Node)
 		case kindRemove:
 			o, err = l.remove(r.Node)
 		case kindTransfer:

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"github.com/oncelog/oncelog/internal/basics/invariant"
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
 )
@@ -34,10 +35,10 @@ type parcel struct {
 }
 
 // encode returns the messages that may be sent before the node's own write, and the others. It leaves
-// out those for the node itself.
+// out those for the node itself, and those that a feed sends.
 func (l *loop) encode(messages []*pb.Message) (early, late []parcel) {
 	for _, m := range messages {
-		if raft.IsLocalMsgTarget(m.GetTo()) {
+		if raft.IsLocalMsgTarget(m.GetTo()) || l.divert(m) {
 			continue
 		}
 		p := l.encodeOne(m)
@@ -53,6 +54,7 @@ func (l *loop) encode(messages []*pb.Message) (early, late []parcel) {
 func (l *loop) encodeOne(m *pb.Message) parcel {
 	p := parcel{to: m.GetTo(), entries: len(m.Entries)}
 	if m.GetType() == pb.MsgApp {
+		invariant.Check(!hasPlaceholders(m), "an append with placeholders has bypassed its feed")
 		p.channel = protocol.ChannelData
 		var shares raftlog.Shares
 		for _, e := range m.Entries {

@@ -134,8 +134,12 @@ func (p *preparation) checkFounder() error {
 	return nil
 }
 
-// giveUpFounding removes the node file unless the store has become a member's, and returns the cause.
+// giveUpFounding removes the node file unless the store has become a member's, and returns the cause. A successor keeps
+// the file, because nothing else names its predecessors.
 func (p *preparation) giveUpFounding(cause error) error {
+	if len(p.state.Members.Predecessors) > 0 {
+		return cause
+	}
 	d := p.n.dir
 	if cluster, _, err := datadir.ClusterOf(d.FS(), d.Path()); err != nil || cluster != (replica.ID{}) {
 		return cause

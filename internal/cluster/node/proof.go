@@ -69,7 +69,7 @@ func (l *loop) endStoreAhead() error {
 	if store == nil || !h.serves() || h.overtakes || last.Index < max(store.Applied(), store.Changes()) {
 		return nil
 	}
-	if l.state.MayBeTorn() && !l.Status().InSync() { // only a leader knows how far the partitions may reach
+	if l.state.MayBeTorn() && !l.Status().InSync() && l.lag.currentAt.IsZero() { // only a leader knows how far the partitions may reach
 		return nil
 	}
 	l.state.StoreAhead = false

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
 )
 
@@ -15,6 +16,11 @@ import (
 func (l *loop) startRaft() error {
 	if err := l.log.Settle(); err != nil {
 		return err
+	}
+	if l.noteStart() { // After a failure, resume saves the state again.
+		if err := l.save(); err != nil {
+			return err
+		}
 	}
 	base, _ := l.log.Bounds()
 	l.commit = max(l.log.Progress().Applied, l.state.Members.Index, base.Index)
@@ -32,7 +38,7 @@ func (l *loop) startRaft() error {
 	if err := l.drain(); err != nil {
 		return err
 	}
-	if voters, _ := l.state.Members.Replicas(); len(voters) == 1 && voters[0] == l.state.Replica {
+	if l.state.Members.IsSoleVoter(l.state.Replica) {
 		return r.Campaign()
 	}
 	return nil
@@ -148,6 +154,7 @@ func (l *loop) observe(soft raft.SoftState, term uint64) {
 	if l.isLeader() {
 		l.endTerm()
 		l.lowSince = time.Time{}
+		l.feeds = nil
 		l.endChange(fmt.Errorf("%w: the lead was lost while the change was being committed; look at the status, and repeat it if it is missing", ErrNoLeader))
 	}
 	if l.reading != nil {
@@ -190,16 +197,17 @@ const catchUpWaitMax = 10 * time.Minute
 
 // dispensable returns the index up to which the other members need no entries, or must do without them. The log keeps
 // Options.KeepBytes for any member. A member that is catching up would need one copy after the other if a round took
-// longer than that lasts, so for it the log may grow until it is as large as the free space that is left.
+// longer than that lasts, so for it the log may grow until it is as large as the free space that is left. A standby takes
+// the new entries during its copy, and gets no such space.
 func (l *loop) dispensable(free int64) uint64 {
-	catchingUp := l.neededBy(func(x *contact) bool {
+	catchingUp := l.neededBy(func(m protocol.Member, x *contact) bool {
 		runs := l.now.Sub(x.heard) < roundGap && (x.err == nil || x.said.State == StateCopying) // A busy disk may delay its greetings.
-		return runs && l.now.Sub(x.movedAt) < catchUpWaitMax && !l.isLow(x.said.FreeBytes)
+		return runs && !m.Standby && l.now.Sub(x.movedAt) < catchUpWaitMax && !l.isLow(x.said.FreeBytes)
 	})
 	if free >= 0 {
 		catchingUp = max(catchingUp, l.log.Within(free-l.o.FreeBytesMin))
 	}
-	all := l.neededBy(func(*contact) bool { return true })
+	all := l.neededBy(func(protocol.Member, *contact) bool { return true })
 	return max(all, min(catchingUp, l.log.Within(l.o.KeepBytes)))
 }
 
@@ -214,6 +222,10 @@ func (s storage) InitialState() (*pb.HardState, *pb.ConfState, error) {
 
 // Entries gives up old entries that cannot be read: a member that needs them gets a copy.
 func (s storage) Entries(lo, hi, bytesMax uint64) ([]*pb.Entry, error) {
+	if s.l.isForStandbysOnly(lo) {
+		n := min(hi-lo, uint64(len(placeholders)))
+		return placeholders[:n:n], nil
+	}
 	entries, err := s.l.log.Entries(lo, hi, bytesMax)
 	damage, isDamaged := errors.AsType[*raftlog.EntryError](err)
 	if isDamaged && s.l.awaitsRepair(damage) {

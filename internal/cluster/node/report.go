@@ -28,8 +28,8 @@ type report struct {
 	stalls stalls
 
 	// On the leader.
-	caughtUp     map[uint64]time.Time // by replica
-	commitAtTick uint64
+	caughtUp      map[uint64]time.Time // by replica
+	commitAtTicks [5]uint64            // the oldest first
 
 	elections    int64
 	electedTerm  uint64
@@ -63,7 +63,7 @@ func (l *loop) publish() {
 	}
 	r.due, r.greet = false, false
 	if s.Leader != old.Leader || s.Term != old.Term || s.Level != old.Level || s.Full != old.Full || s.Waiting != old.Waiting ||
-		s.Founding != old.Founding || !slices.EqualFunc(s.Members, old.Members, isAlike) {
+		s.Founding != old.Founding || !slices.EqualFunc(s.Members, old.Members, isAlike) || len(s.Standbys) != len(old.Standbys) {
 		l.announce()
 	}
 	switch {
@@ -133,6 +133,11 @@ func (l *loop) newGreeting(h holding) *protocol.Greeting {
 	g.SlowCopy = l.gain.losing
 	g.Patience = l.commitWait.patience
 	g.Info = l.info
+	g.Compacted = l.compaction.reached
+	if l.contacts.newest.HasStandby() {
+		g.Uptime, g.Starts, g.Timers = l.now.Sub(l.started), l.state.Starts, l.o.Timers
+		g.Standby = l.newStandbyReport(h)
+	}
 	if g.State == StateFollower && l.isLagging(h) { // the leader then names it to no client, and hands it no lead
 		g.State = StateOpening
 	}
@@ -140,7 +145,7 @@ func (l *loop) newGreeting(h holding) *protocol.Greeting {
 		g.State = StateClosing
 	}
 	if l.state.Founds { // no node may join before it is known that the store can become a member's
-		g.Founding, g.Members = protocol.Founding{}, protocol.Members{}
+		g.Founding, g.Members = protocol.Founding{}, protocol.Members{Predecessors: g.Members.Predecessors}
 	}
 	if g.Founding == (protocol.Founding{}) {
 		g.Listed, g.Topics, g.Called = l.report.listed, l.plain.topics, l.calledFrom()
@@ -162,6 +167,7 @@ func (l *loop) newStatus(own *protocol.Greeting, h holding) *Status {
 		Level: members.Level, Tolerates: -members.Majority(), Copies: h.copies, CopiedBytes: h.copiedBytes, Heals: h.heals, at: l.tasks.now()}
 	s.FreeBytesMin = l.o.FreeBytesMin
 	s.LinkedBytes = l.log.LinkedBytes()
+	s.predecessors, s.follows, s.token = members.Predecessors, l.state.Follows, l.soleToken()
 	leader := &protocol.Greeting{}
 	if m, found := members.ByReplica(l.soft.Lead); found {
 		if s.Leader = m.Node; m.Node == l.o.Node {
@@ -173,6 +179,10 @@ func (l *loop) newStatus(own *protocol.Greeting, h holding) *Status {
 	}
 	roomy := 0
 	for _, m := range members.List {
+		if m.Standby {
+			s.Standbys = append(s.Standbys, l.newStandbyStatus(m, own))
+			continue
+		}
 		one := l.newMemberStatus(m, own)
 		one.InSync = slices.Contains(leader.InSync, m.Node)
 		one.Lag = max(max(leader.Applied, one.Applied)-one.Applied, one.lagMin)
@@ -253,6 +263,8 @@ func (l *loop) awaited(s *Status, own *protocol.Greeting, h holding) string {
 		return ""
 	case s.Leader < 0 && me.Address != l.o.Peers[l.o.Node]:
 		return fmt.Sprintf("a leader; the cluster knows it at %s, so run `oncelog cluster add %d=%s`", me.Address, me.Node, l.o.Peers[l.o.Node]) + l.absences(members)
+	case s.Leader < 0 && me.Standby:
+		return "a leader" + l.absences(members)
 	case s.Leader < 0 && !me.Voter:
 		return "a leader that admits it" + l.absences(members)
 	case s.Leader < 0:
@@ -284,6 +296,9 @@ func (l *loop) lastResort() string {
 func (l *loop) absences(members protocol.Members) string {
 	var reasons []string
 	for _, m := range members.List {
+		if m.Standby {
+			continue
+		}
 		if m.Node == l.o.Node {
 			if m.Voter && m.Replica != l.state.Replica {
 				reasons = append(reasons, "this node has lost its state, and has no vote until a leader replaces it")

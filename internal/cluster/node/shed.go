@@ -49,11 +49,11 @@ func (k *keeper) setShedding(on bool) {
 	}
 }
 
-// shed runs at each tick, also while Raft rests.
+// shed runs at each tick, also while Raft rests. A standby gives up no entry, because a failover may need it.
 func (l *loop) shed() error {
 	s := &l.shedding
 	var upTo uint64
-	if s.isAsked && l.state.Begun && l.now.Sub(s.servedAt) > contactTimeout {
+	if s.isAsked && !l.isStandby() && l.state.Begun && l.now.Sub(s.servedAt) > contactTimeout {
 		upTo = min(l.commit, l.heldElsewhere())
 	}
 	s.isActive = upTo > 0

@@ -70,6 +70,10 @@ func (s *Status) aged(age time.Duration) *Status {
 	}
 	old.Waiting = fmt.Sprintf("node %d has been blocked for %v: its disk hangs, or its process was paused; what it shows of the other nodes is that old",
 		s.Node, age.Round(time.Second))
+	old.Standbys = slices.Clone(s.Standbys)
+	for i := range old.Standbys {
+		old.Standbys[i].Problem = old.Waiting
+	}
 	return &old
 }
 

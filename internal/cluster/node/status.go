@@ -41,6 +41,8 @@ type Status struct {
 	Applied  uint64
 	Level    int
 	Members  []MemberStatus // by number; before the node has joined, the nodes that it was started with
+	// Standbys are not in Members, so that nothing counts them or waits for them by accident.
+	Standbys []StandbyStatus
 
 	Tolerates int    // how many more voters may fail; -1: no majority is in sync
 	Full      bool   // data is refused, because disks are nearly full
@@ -58,7 +60,10 @@ type Status struct {
 	CopiedBytes int64 // that it has received in copies and healings
 	Heals       int64 // partitions that it has healed
 
-	at time.Time // when the loop published it
+	at           time.Time // when the loop published it
+	predecessors []protocol.Founding
+	follows      protocol.Following // of a standby
+	token        uint64             // see loop.soleToken
 }
 
 // StatusNow is Status for users of the node. Status is what the loop published last, however long ago that
@@ -99,7 +104,30 @@ type MemberStatus struct {
 	route string // the address at which it answers
 }
 
-// Member returns the status of a node.
+// StandbyStatus is what a node knows of a standby, or a standby of itself.
+type StandbyStatus struct {
+	MemberStatus
+	// CurrentAt is the time before which the standby has all that was acknowledged, by the clock of the node that
+	// reports. It is zero if that is unknown.
+	CurrentAt time.Time
+	Problem   string // what is wrong and what to do, or ""
+}
+
+// Standby returns the status of a standby.
+func (s *Status) Standby(node int32) (StandbyStatus, bool) {
+	if i := slices.IndexFunc(s.Standbys, func(m StandbyStatus) bool { return m.Node == node }); i >= 0 {
+		return s.Standbys[i], true
+	}
+	return StandbyStatus{}, false
+}
+
+// IsStandby reports whether this node is a standby.
+func (s *Status) IsStandby() bool {
+	_, found := s.Standby(s.Node)
+	return found
+}
+
+// Member returns the status of a node that is no standby.
 func (s *Status) Member(node int32) (MemberStatus, bool) {
 	if i := slices.IndexFunc(s.Members, func(m MemberStatus) bool { return m.Node == node }); i >= 0 {
 		return s.Members[i], true

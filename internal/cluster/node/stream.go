@@ -28,6 +28,8 @@ type request struct {
 	Term     uint64            `json:"term,omitempty"`  // of kindEntry
 	More     bool              `json:"more,omitempty"`  // further calls may follow on the stream
 
+	Standby *protocol.Following `json:"standby,omitempty"` // nil unless the sender is a standby
+
 	Partition replica.PartitionKey `json:"partition,omitzero"` // of kindSettled
 	// ForCommits is of kindSettled too. Releases up to 0.11.0 ignore it, and answer with the lower offset for tombstones.
 	ForCommits bool `json:"for_commits,omitempty"`
@@ -41,6 +43,11 @@ const (
 	kindRemove   = "remove"
 	kindTransfer = "transfer"
 	kindUpgrade  = "upgrade"
+
+	// An older leader would ignore a field for the role, and add a voter.
+	kindAddStandby  = "add standby"
+	kindMakeStandby = "make standby"
+	kindMakeVoter   = "make voter"
 )
 
 // reply is the first frame back.
@@ -100,7 +107,8 @@ func watch(ctx context.Context, t tasks, s protocol.Stream) *stream {
 	return &stream{s, ctx, cancel}
 }
 
-// dial opens a stream to a member. It is closed when the member is not alive any more.
+// dial opens a stream to a member. It is closed when the member is not alive any more. The stream of a standby stays,
+// because its own bytes can delay the greetings on a slow link.
 func (n *Node) dial(ctx context.Context, node int32) (*stream, error) {
 	m, known := n.Status().Member(node)
 	if !known {
@@ -116,7 +124,8 @@ func (n *Node) dial(ctx context.Context, node int32) (*stream, error) {
 	n.tasks.start(func() { // ends with ctx
 		defer cancel()
 		for n.tasks.sleep(ctx, contactTimeout) {
-			if m, _ := n.Status().Member(node); !m.Alive {
+			status := n.Status()
+			if m, _ := status.Member(node); !m.Alive && !status.IsStandby() {
 				return
 			}
 		}
@@ -125,7 +134,11 @@ func (n *Node) dial(ctx context.Context, node int32) (*stream, error) {
 }
 
 func (n *Node) signed(r request) request {
-	r.Founding, r.From = n.Status().Founding, n.o.Node
+	s := n.Status()
+	r.Founding, r.From = s.Founding, n.o.Node
+	if s.IsStandby() {
+		r.Standby = &s.follows
+	}
 	return r
 }
 
@@ -216,6 +229,9 @@ func (n *Node) serve(raw protocol.Stream) error {
 	if err := s.readJSON(&r); err != nil {
 		return err
 	}
+	if r.Kind == kindGreeting {
+		return s.serveGreeting(*n.greeting.Load())
+	}
 	if own := n.Status().Founding; r.Kind != kindBackup && (r.Founding != own || own == protocol.Founding{}) {
 		err := fmt.Errorf("node %d refuses a request: %w", n.o.Node, errOtherCluster)
 		return errors.Join(err, s.writeJSON(replyOf(err)))
@@ -229,7 +245,7 @@ func (n *Node) serve(raw protocol.Stream) error {
 		return n.serveEntry(s, r)
 	case kindCall:
 		return n.serveCalls(s, r)
-	case kindAdd, kindRemove, kindTransfer, kindUpgrade:
+	case kindAdd, kindRemove, kindTransfer, kindUpgrade, kindAddStandby, kindMakeStandby, kindMakeVoter:
 		level, err := n.obey(n.running, r)
 		answer := replyOf(err)
 		answer.Level = level

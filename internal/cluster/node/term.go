@@ -66,7 +66,7 @@ func (t *term) Confirm(ctx context.Context) error {
 // mayLead reports whether a store should be promoted. Votes can arrive before the greetings that show a
 // clock to be behind, and what the store stamps with such a clock would expire early.
 func (l *loop) mayLead() bool {
-	return l.leads() && l.report.knowsTime && !l.state.Members.Forming && l.handover == nil && !l.leaving
+	return l.leads() && l.report.knowsTime && !l.state.Members.Forming && l.handover == nil && !l.leaving && l.hasAskedStandbys()
 }
 
 // bind returns the term for a store that has applied the whole log, or nil. An earlier store of this

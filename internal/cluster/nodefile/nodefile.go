@@ -6,9 +6,9 @@
 //
 //	magic 8 | version 4 | length 4 | CRC-32C 4 of version, length and text | JSON | zeros up to 16 KiB
 //
-// The magic is "oncenode", and numbers are big-endian. The version is 1, or 4 from feature level 4 on. That keeps
-// earlier programs from reading a Raft log that refers to the segments. The first valid copy is used. The JSON has
-// these fields:
+// The magic is "oncenode", and numbers are big-endian. The version is 1 below feature level 4, and otherwise equals the
+// level. That keeps earlier programs from reading a Raft log that refers to the segments, and from starting or detaching a
+// standby. The first valid copy is used. The JSON has these fields:
 //
 //	JSON field               Meaning
 //	node                     The node number.
@@ -17,7 +17,8 @@
 //	term, vote               Raft's term and vote.
 //	members                  list has the node, address, replica and voter of each member, and level is the
 //	                         feature level. forming is set until an empty cluster first serves. index is the entry
-//	                         that set this membership, or 0 until the node is admitted.
+//	                         that set this membership, or 0 until the node is admitted. From version 5 on, a member
+//	                         may have standby and compactsTo, and predecessors has the ids of earlier clusters.
 //	originIndex, originTerm  The entry after which the Raft log began.
 //	begun                    Whether the Raft log has a file yet.
 //	storeAhead               Optional. The store may have entries that the Raft log never had, as after a copy.
@@ -25,6 +26,12 @@
 //	                         has what they lack.
 //	dismissed                Optional. Addresses from the node's own list at which there is no member.
 //	founds                   Optional. Whether the directory is still a plain store that is being converted.
+//	storeBehind              Optional. The store, or its rollback point, is as of one instant before originIndex.
+//	starts                   Optional. The token and the last index of the node's last 64 starts as the only voter.
+//	follows                  Optional. The replica and the token of the sole voter's start that a standby follows.
+//	currentAt                Optional. A standby has all that was acknowledged before this time.
+//	removed                  Optional. A standby has learned that it is no member any more.
+//	retired                  Optional. A successor has taken over, and the node never starts again.
 package nodefile
 
 import (
@@ -37,6 +44,7 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/crc32c"
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
@@ -54,6 +62,7 @@ const (
 const (
 	firstVersion     = 1
 	writeOnceVersion = 4
+	standbyVersion   = 5
 )
 
 // Errors of Read.
@@ -85,6 +94,16 @@ type State struct {
 	StoreTracked bool `json:"storeTracked,omitempty"`
 	// Dismissed has the addresses in the node's own list that were found not to be those of members.
 	Dismissed []string `json:"dismissed,omitempty"`
+
+	// StoreBehind is set if a standby has begun its log during a copy. The store, or its rollback point, is then as of one
+	// instant without any entry of an earlier log.
+	StoreBehind bool               `json:"storeBehind,omitempty"`
+	Starts      []protocol.Start   `json:"starts,omitempty"` // the oldest first
+	Follows     protocol.Following `json:"follows,omitzero"`
+	// CurrentAt is the time before which a standby has all that was acknowledged, by its own clock.
+	CurrentAt time.Time `json:"currentAt,omitzero"`
+	Removed   bool      `json:"removed,omitempty"` // of a standby, which must not fail over then
+	Retired   bool      `json:"retired,omitempty"` // a successor has taken over
 }
 
 // MayBeTorn reports whether some partitions may be ahead of the others without any record of that. An earlier
@@ -92,7 +111,10 @@ type State struct {
 func (s State) MayBeTorn() bool { return s.StoreAhead && !s.StoreTracked }
 
 func (s State) version() uint32 {
-	if s.Members.Level >= quorum.LevelWriteOnce {
+	switch {
+	case s.Members.Level >= quorum.LevelStandby || s.Retired:
+		return standbyVersion
+	case s.Members.Level >= quorum.LevelWriteOnce:
 		return writeOnceVersion
 	}
 	return firstVersion
@@ -133,7 +155,7 @@ func decode(b []byte) (s State, err error) {
 	if string(b[:len(magic)]) != magic || size > len(b)-headBytes || binary.BigEndian.Uint32(b[16:]) != checksum(b, size) {
 		return s, ErrDamaged
 	}
-	if version := binary.BigEndian.Uint32(b[8:]); version != firstVersion && version != writeOnceVersion {
+	if version := binary.BigEndian.Uint32(b[8:]); version != firstVersion && version != writeOnceVersion && version != standbyVersion {
 		return s, ErrNewer
 	}
 	if json.Unmarshal(b[headBytes:headBytes+size], &s) != nil || s.Members.Check() != nil || s.Replica == 0 {

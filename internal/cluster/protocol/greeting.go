@@ -70,6 +70,14 @@ type Greeting struct {
 	// Patience is how long a leader should wait for a commit before it gives up. Release 0.6.0 sends none.
 	Patience time.Duration `json:"patience,omitempty"`
 
+	// From feature level 5 on.
+	Standby   *Standby `json:"standby,omitempty"`   // nil unless the node is one
+	Compacted uint64   `json:"compacted,omitempty"` // see Member.CompactsTo
+	// These are sent only while the cluster has a standby.
+	Uptime time.Duration `json:"uptime,omitempty"` // since Started, by a clock that is never set
+	Starts []Start       `json:"starts,omitempty"`
+	Timers string        `json:"timers,omitempty"` // that its broker runs as the leader
+
 	Version   string `json:"version,omitempty"`
 	LevelMax  int    `json:"levelMax"`
 	FreeBytes int64  `json:"freeBytes"` // -1: unknown
@@ -79,6 +87,28 @@ type Greeting struct {
 	// What is not replicated, and decides what is deleted. Release 0.3.0 sends neither field.
 	Clock    *clock.Reading    `json:"clock,omitempty"`
 	Settings map[string]string `json:"settings,omitempty"`
+}
+
+// Standby is what a standby reports of itself.
+type Standby struct {
+	// Has says for each process, by its Greeting.Started, up to which of its uptimes the standby has all that was
+	// acknowledged. Unlike an age, that stays true however late the greeting arrives.
+	Has     map[int64]time.Duration `json:"has,omitempty"`
+	Follows Following               `json:"follows,omitzero"`
+	Problem string                  `json:"problem,omitempty"`
+}
+
+// Start identifies one start of a node that was the only voter.
+type Start struct {
+	Token uint64 `json:"token"`
+	Last  uint64 `json:"last"` // the index of its last entry then
+}
+
+// Following is the start of a sole voter whose entries a standby takes.
+type Following struct {
+	Replica uint64 `json:"replica"`
+	Token   uint64 `json:"token"`
+	Refuses bool   `json:"refuses,omitempty"` // a later start of that voter may lack entries that the standby has
 }
 
 // Encode returns the bytes of a greeting.

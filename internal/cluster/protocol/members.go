@@ -11,6 +11,7 @@ import (
 const (
 	MembersMax      = 9
 	AddressBytesMax = 262 // a host name and a port
+	PredecessorsMax = 4
 )
 
 // Founding identifies a cluster. It is zero for a node that belongs to none.
@@ -23,6 +24,10 @@ type Member struct {
 	// Replica is the Raft id of the present life of the node's directory; 0 until it has joined.
 	Replica uint64 `json:"replica,omitempty"`
 	Voter   bool   `json:"voter,omitempty"`
+	Standby bool   `json:"standby,omitempty"` // it gets only committed entries, and no vote by itself
+	// CompactsTo is set while a former standby joins. It gets its vote once it has compacted its partitions up to
+	// this entry.
+	CompactsTo uint64 `json:"compactsTo,omitempty"`
 }
 
 // Members is the replicated state of the cluster itself. Every change of it is an entry that has
@@ -34,6 +39,8 @@ type Members struct {
 	Level int      `json:"level"` // the feature level
 	// Forming is set while an empty founder waits for all members to vote, and serves nothing.
 	Forming bool `json:"forming,omitempty"`
+	// Predecessors has the clusters from which this one has taken over in a failover, the newest first.
+	Predecessors []Founding `json:"predecessors,omitempty"`
 }
 
 // ByNode returns the member with a number.
@@ -70,6 +77,19 @@ func (m Members) Replicas() (voters, learners []uint64) {
 	return voters, learners
 }
 
+// HasStandby reports whether some member is a standby.
+func (m Members) HasStandby() bool {
+	_, found := m.find(func(x Member) bool { return x.Standby })
+	return found
+}
+
+// IsSoleVoter reports whether a replica is the only one that votes.
+func (m Members) IsSoleVoter(replica uint64) bool {
+	own, _ := m.ByReplica(replica)
+	_, hasOther := m.find(func(x Member) bool { return x.Voter && x.Replica != replica })
+	return own.Voter && !hasOther
+}
+
 // Majority returns the number of voters that commit an entry.
 func (m Members) Majority() int {
 	voters, _ := m.Replicas()
@@ -101,6 +121,8 @@ func (m Members) Check() error {
 			return fmt.Errorf("node %d: the number must not be negative", x.Node)
 		case x.Address == "" || len(x.Address) > AddressBytesMax:
 			return fmt.Errorf("node %d: the address must have 1 to %d bytes", x.Node, AddressBytesMax)
+		case x.Voter && x.Standby:
+			return fmt.Errorf("node %d: a standby with a vote", x.Node)
 		case x.Voter && x.Replica == 0:
 			return fmt.Errorf("node %d: a voter without a replica", x.Node)
 		case i > 0 && m.List[i-1].Node >= x.Node:

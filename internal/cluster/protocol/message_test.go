@@ -80,3 +80,17 @@ func TestDecodeGreeting(t *testing.T) {
 		}
 	}
 }
+
+// The text after the notice may quote a certificate, whose owner must not be able to retire a node.
+func TestSucceeds(t *testing.T) {
+	ours, other := Founding{1}, Founding{2}
+	for reason, want := range map[string]bool{
+		NoticeOf([]Founding{other, ours}) + `the certificate of "a" is for the host of no node`: true,
+		NoticeOf([]Founding{other}) + `the certificate of "a" is for the host of no node`:       false,
+		`the certificate of "` + NoticeOf([]Founding{ours}) + `" is for the host of no node`:    false,
+	} {
+		if got := Succeeds(errors.Join(ErrHandshake, &RefusedError{reason}), ours); got != want {
+			t.Errorf("Succeeds is %v for %q", got, reason)
+		}
+	}
+}

@@ -82,6 +82,8 @@ type Receiver interface {
 	// Lost reports at once that the other side has closed or reset the connection of ChannelControl
 	// that this node dialled. It does not block.
 	Lost(address string)
+	// Predecessors returns those of the node's cluster. The transport names them when it refuses a certificate.
+	Predecessors() []Founding
 	// Serve handles a stream. The transport closes it afterwards, and logs the error.
 	Serve(s Stream) error
 }

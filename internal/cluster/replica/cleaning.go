@@ -1,6 +1,10 @@
 package replica
 
-import "github.com/oncelog/oncelog/internal/store/catalog"
+import (
+	"context"
+
+	"github.com/oncelog/oncelog/internal/store/catalog"
+)
 
 // PartitionKey identifies a partition on all nodes. A later topic with the same name has other keys.
 type PartitionKey = catalog.PartitionKey
@@ -10,3 +14,9 @@ type PartitionKey = catalog.PartitionKey
 func (r *Replica) Settled(key PartitionKey, forCommits bool) (int64, error) {
 	return r.member.Settled(key, forCommits)
 }
+
+// CompactAll cleans all compacted partitions now, including their active segments.
+func (r *Replica) CompactAll(ctx context.Context) error { return r.stores.Catalog().CompactAll(ctx) }
+
+// Erase erases now the removed records that are due.
+func (r *Replica) Erase(ctx context.Context) { r.stores.Catalog().Erase(ctx) }

@@ -23,6 +23,9 @@ const (
 // the rate of a copy. The answer is used until the next call.
 type Peer = catalog.Peer
 
+// AsksForMore reports whether a request continues the answer to an earlier one. It may be sent before its turn.
+func AsksForMore(request []byte) bool { return catalog.AsksForMore(request) }
+
 // Source answers the requests of one target: Answer(ctx, request) returns the answer, which is valid
 // until the next call, and has any error in it. Until Close it keeps retention and compaction from
 // removing the files that the target still needs.

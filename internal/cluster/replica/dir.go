@@ -36,6 +36,8 @@ type Dir struct {
 	Settled func(ctx context.Context, key PartitionKey, forCommits bool) int64
 	// Level, if it is set before Open, returns the feature level of the cluster.
 	Level func() int
+	// IsStandby, if it is set before Open, reports whether the node is a standby.
+	IsStandby func() bool
 	// SyncTime, if it is set before Open, returns how long recent syncs of the Raft log and the node file took.
 	SyncTime func() time.Duration
 
@@ -146,13 +148,18 @@ func (d *Dir) Survey() (s Survey, err error) {
 	if s.Member = s.Cluster != (ID{}); s.Member {
 		return s, nil
 	}
-	o := d.options
-	o.ReadOnly, o.Kafka, o.Events, o.Logger, o.Transactions.Events = true, nil, nil, nil, nil
-	err = d.asPlain(o, func(c *catalog.Catalog) error {
+	err = d.asPlain(d.readOnly(), func(c *catalog.Catalog) error {
 		s.Topics, s.EpochMax = c.TopicCount(), c.EpochMax()
 		return nil
 	})
 	return s, err
+}
+
+// readOnly returns the options for an opening that changes and reports nothing.
+func (d *Dir) readOnly() oncelog.Options {
+	o := d.options
+	o.ReadOnly, o.Kafka, o.Events, o.Logger, o.Transactions.Events = true, nil, nil, nil, nil
+	return o
 }
 
 // asPlain calls do with the directory open as a plain store, which appends nothing.
@@ -163,6 +170,11 @@ func (d *Dir) asPlain(o oncelog.Options, do func(*catalog.Catalog) error) error 
 		return err
 	}
 	return errors.Join(do(h.Catalog()), h.Close(context.Background()))
+}
+
+// CheckEnds is the quick part of CheckFounder, which reads only the ends of the segments. It changes nothing.
+func (d *Dir) CheckEnds() error {
+	return d.asPlain(d.readOnly(), (*catalog.Catalog).CheckFounder)
 }
 
 // CheckFounder returns what would keep other nodes from copying a plain store, and how to fix that. Unlike Found it

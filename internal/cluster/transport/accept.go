@@ -147,7 +147,7 @@ func (t *Transport) handshake(c *conn) (kind, error) {
 		}
 		if t.server.ServerName == "" { // each node has its own certificate
 			if err := t.trust.admit(c, secure.ConnectionState()); err != nil {
-				return 0, err
+				return 0, fmt.Errorf("%s%w", protocol.NoticeOf(t.receiver.Predecessors()), err)
 			}
 		}
 	case first[0] == magic[0] && t.server != nil:

@@ -188,11 +188,6 @@ func (c *conn) writeAll(parts net.Buffers, size int) error {
 	return c.socket.cork.Flush()
 }
 
-// RefusedError is the reason that the other side gave for closing a connection.
-type RefusedError struct{ Reason string }
-
-func (e *RefusedError) Error() string { return fmt.Sprintf("it refuses this node: %.300q", e.Reason) }
-
 // readAnswer reads a frame of the side that has accepted the connection.
 func (c *conn) readAnswer() (*bufpool.Buffer, error) {
 	frame, size, err := c.readHeader(protocol.ControlBytesMax)
@@ -207,7 +202,7 @@ func (c *conn) readAnswer() (*bufpool.Buffer, error) {
 		return body, err
 	}
 	defer bufpool.Put(body)
-	return nil, &RefusedError{string(body.B)}
+	return nil, &protocol.RefusedError{Reason: string(body.B)}
 }
 
 // stream is a connection whose reads and writes have to make progress.

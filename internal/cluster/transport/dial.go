@@ -3,7 +3,6 @@ package transport
 import (
 	"context"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"net"
 	"syscall"
@@ -38,9 +37,6 @@ func (d *Dialer) Dial(ctx context.Context, address string) (protocol.Stream, err
 	return stream{c}, nil
 }
 
-// errHandshake marks the errors of an address that answers, but not as a node that accepts this one.
-var errHandshake = errors.New("no node of this cluster answers")
-
 // connect returns a connection that the other side has accepted.
 func (d *Dialer) connect(ctx context.Context, address string, k kind) (*conn, error) {
 	if err := d.security.CheckAddress(address); err != nil {
@@ -67,7 +63,7 @@ func (d *Dialer) connect(ctx context.Context, address string, k kind) (*conn, er
 		if hasEnded(err) { // as a node that is killed; or as a port for Kafka's clients
 			return nil, fmt.Errorf("%s has closed the connection: is it the address of a node, with the same key? (%w)", address, err)
 		}
-		return nil, fmt.Errorf("%w at %s: do both have the same key, and is it the port for nodes? (%w)", errHandshake, address, err)
+		return nil, fmt.Errorf("%w at %s: do both have the same key, and is it the port for nodes? (%w)", protocol.ErrHandshake, address, err)
 	}
 	return c, nil
 }

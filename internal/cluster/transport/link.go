@@ -157,7 +157,8 @@ func (l *link) run() {
 // fail drops what is queued, after a connection has ended or could not be made.
 func (l *link) fail(err error) {
 	pause := unreachablePause
-	if _, refused := errors.AsType[*RefusedError](err); refused || errors.Is(err, errHandshake) || errors.Is(err, ErrUnprotected) {
+	_, refused := errors.AsType[*protocol.RefusedError](err)
+	if refused || errors.Is(err, protocol.ErrHandshake) || errors.Is(err, protocol.ErrUnprotected) {
 		pause = refusedPause
 		l.t.log.warn("cannot connect to a node", l.address, err)
 	}

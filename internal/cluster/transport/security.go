@@ -7,6 +7,8 @@ import (
 	"net"
 	"net/netip"
 	"strings"
+
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 )
 
 // Security says how connections are protected. With the zero value only loopback is used.
@@ -17,9 +19,6 @@ type Security struct {
 	// Plaintext permits other addresses than loopback without TLS.
 	Plaintext bool
 }
-
-// ErrUnprotected is returned for an address that other machines reach, if there is no key.
-var ErrUnprotected = errors.New("without a key only loopback addresses are used")
 
 // Validate returns an error for settings that would not verify both sides.
 func (s Security) Validate() error {
@@ -39,14 +38,14 @@ func (s Security) Validate() error {
 	return nil
 }
 
-// CheckAddress returns an ErrUnprotected if an address must not be used with these settings.
+// CheckAddress returns a protocol.ErrUnprotected if an address must not be used with these settings.
 func (s Security) CheckAddress(address string) error {
 	host := hostOf(address)
 	ip, err := netip.ParseAddr(host)
 	if s.TLS != nil || s.Plaintext || strings.EqualFold(host, "localhost") || err == nil && ip.Unmap().IsLoopback() {
 		return nil
 	}
-	return fmt.Errorf("%w, and %s is none: give all nodes the file that 'oncelog cluster key' prints", ErrUnprotected, address)
+	return fmt.Errorf("%w, and %s is none: give all nodes the file that 'oncelog cluster key' prints", protocol.ErrUnprotected, address)
 }
 
 func hostOf(address string) string {
@@ -68,8 +67,9 @@ func (s Security) clientConfig(address string) *tls.Config {
 }
 
 // serverConfig returns the configuration of the listener, or nil. An authority may also sign the
-// certificates of Kafka's clients, so its signature alone does not make a node.
-func (s Security) serverConfig(checkHost func(tls.ConnectionState) error) *tls.Config {
+// certificates of Kafka's clients, so its signature alone does not make a node. Without a ServerName, trust.admit
+// checks the host after the handshake, when the dialler can learn why it is refused.
+func (s Security) serverConfig() *tls.Config {
 	if s.TLS == nil {
 		return nil
 	}
@@ -87,7 +87,7 @@ func (s Security) serverConfig(checkHost func(tls.ConnectionState) error) *tls.C
 		if c.ServerName != "" {
 			return state.PeerCertificates[0].VerifyHostname(c.ServerName)
 		}
-		return checkHost(state)
+		return nil
 	}
 	return c
 }

@@ -82,7 +82,7 @@ func New(o Options) (*Transport, error) {
 	}
 	t := &Transport{dialer: d, listener: o.Listener, log: newRefusalLog(o.Logger), links: map[linkKey]*link{}}
 	t.queueBytes = cmp.Or(o.QueueBytes, dataBytesMax)
-	t.server = o.serverConfig(t.trust.check)
+	t.server = o.serverConfig()
 	t.ctx, t.stop = context.WithCancel(context.Background())
 	t.Trust(o.Peers)
 	return t, nil

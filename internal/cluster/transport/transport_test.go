@@ -84,6 +84,8 @@ func (e *end) Answered(_ string, answer []byte, err error) {
 
 func (e *end) Lost(address string) { e.lost <- address }
 
+func (e *end) Predecessors() []protocol.Founding { return nil }
+
 func (e *end) Serve(s protocol.Stream) error {
 	_, err := io.Copy(s, s)
 	return err
@@ -252,7 +254,7 @@ func TestAccept_SilentConnectionsKeepNoNodeOut(t *testing.T) {
 func TestGreet_OtherCluster(t *testing.T) {
 	a, b := start(t, Options{}), start(t, Options{})
 	for range 3 {
-		if refused, ok := errors.AsType[*RefusedError](a.greet(b, "who")); !ok || !strings.Contains(refused.Reason, "another cluster") {
+		if refused, ok := errors.AsType[*protocol.RefusedError](a.greet(b, "who")); !ok || !strings.Contains(refused.Reason, "another cluster") {
 			t.Fatalf("got %v, want the reason", refused)
 		}
 	}
@@ -330,7 +332,7 @@ func TestSecurity_Refuses(t *testing.T) {
 	key := must(SharedKey(must(NewKey())))
 	for address, loopback := range map[string]bool{"127.0.0.1:1": true, "127.1.2.3:1": true, "[::1]:1": true, "localhost:1": true,
 		":1": false, "0.0.0.0:1": false, "[::]:1": false, "192.0.2.1:1": false, "a.example:1": false, "localhost.example:1": false} {
-		if err := (Security{}).CheckAddress(address); errors.Is(err, ErrUnprotected) == loopback {
+		if err := (Security{}).CheckAddress(address); errors.Is(err, protocol.ErrUnprotected) == loopback {
 			t.Errorf("%s: %v", address, err)
 		}
 		if err := errors.Join(Security{Plaintext: true}.CheckAddress(address), Security{TLS: key}.CheckAddress(address)); err != nil {

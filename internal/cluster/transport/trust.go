@@ -31,13 +31,7 @@ func (t *trust) set(addresses []string) (revoked []*conn) {
 	return revoked
 }
 
-// check returns an error unless the dialler's certificate is for the host of a node.
-func (t *trust) check(state tls.ConnectionState) error {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.checkLocked(state.PeerCertificates[0])
-}
-
+// checkLocked returns an error unless a certificate is for the host of a node.
 func (t *trust) checkLocked(certificate *x509.Certificate) error {
 	for _, host := range t.hosts {
 		if certificate.VerifyHostname(host) == nil {
@@ -47,8 +41,7 @@ func (t *trust) checkLocked(certificate *x509.Certificate) error {
 	return fmt.Errorf("the certificate of %.100q is for the host of no node: its node was removed, or it is a new node that must be added to this node's list", certificate.Subject)
 }
 
-// admit checks the certificate again, because the hosts may have changed since the handshake, and then
-// remembers the connection until release is called.
+// admit checks the dialler's certificate, and then remembers the connection until release is called.
 func (t *trust) admit(c *conn, state tls.ConnectionState) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()

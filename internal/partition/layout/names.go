@@ -38,6 +38,7 @@ const (
 	Applied        = "oncelog.applied"
 	Node           = "oncelog.node"
 	Detaching      = "oncelog.node.detaching"
+	Failover       = "oncelog.failover"
 	Receiving      = "oncelog.receiving"
 )
 

@@ -58,6 +58,10 @@ const LevelQueues = 3
 // that supports less cannot read that directory.
 const LevelWriteOnce = 4
 
+// LevelStandby is the feature level of a cluster from which it may have standbys. A leader that supports less would give
+// them a vote.
+const LevelStandby = 5
+
 // A leader may answer reads for LeaseTime from the start of a successful Confirm. That call has begun before the election of
 // any later leader, which serves nothing until LeaseWait after its election. The difference allows for the rates of the
 // clocks. A longer lease would save more round trips, but would delay each failover.

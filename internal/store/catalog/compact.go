@@ -210,6 +210,16 @@ func (c *Catalog) Compact(ctx context.Context, tp topic.Partition, r cleaner.Req
 	return res, nil
 }
 
+// CompactAll cleans all compacted partitions now, including their active segments.
+func (c *Catalog) CompactAll(ctx context.Context) error {
+	for _, t := range c.compaction.Targets() {
+		if _, err := c.Compact(ctx, t.Partition, cleaner.Request{Active: true}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // Compaction describes the compaction of a partition. See oncelog.Store.Compaction.
 func (c *Catalog) Compaction(tp topic.Partition) (cleaner.Status, error) {
 	t, not, err := c.compaction.target(tp)

@@ -87,8 +87,7 @@ func newEraser(o *Options, r *registry, c *cleaner.Cleaner, store eraserStore) *
 	return e
 }
 
-// Erase erases now the removed records that are due, if Options.Manual is set. It reports failures
-// as events.
+// Erase erases now the removed records that are due. It reports failures as events.
 func (c *Catalog) Erase(ctx context.Context) {
 	if !c.o.ReadOnly {
 		c.eraser.tasks.RunDue(ctx)

@@ -154,6 +154,9 @@ func (t *target) begin(ctx context.Context) error {
 	if err := t.each(t.checkNotAhead); err != nil {
 		return err
 	}
+	if t.insistsOnPoint() {
+		return t.beginTransit(ctx, goal, true)
+	}
 	if t.LacksSpace() {
 		if err := t.DropRollbackPoint(); err != nil {
 			return err
@@ -519,12 +522,16 @@ func (t *target) goal() *datadir.Goal {
 }
 
 // freeIfFull returns the error of an attempt. If that has found no space, it gives up the rollback point, so that
-// the next attempt can delete first.
+// the next attempt can delete first. A standby keeps it.
 func (t *target) freeIfFull(err error) error {
-	if err != nil && (vfs.IsFull(err) || vfs.IsFull(t.cause)) {
-		return errors.Join(fmt.Errorf("%w: %w", ErrNoSpaceForCopy, err), t.DropRollbackPoint())
+	if err == nil || !vfs.IsFull(err) && !vfs.IsFull(t.cause) {
+		return err
 	}
-	return err
+	err = fmt.Errorf("%w: %w", ErrNoSpaceForCopy, err)
+	if t.insistsOnPoint() {
+		return err
+	}
+	return errors.Join(err, t.DropRollbackPoint())
 }
 
 // replace replaces a partition by the files of the source. They are received and checked in

@@ -49,6 +49,10 @@ const (
 	askMissed
 )
 
+// AsksForMore reports whether a request continues a stream. Such requests may be sent before their turn, because one
+// after the end of a stream gets an error, and changes nothing.
+func AsksForMore(request []byte) bool { return len(request) == requestBytes && request[1] == askMore }
+
 // States of answers.
 const (
 	answerMore byte = iota

@@ -26,7 +26,8 @@ import (
 // return to that state.
 //
 // The member gives the rollback point up when a copy is complete, when it applies an entry, and when its disk is
-// full. The goal stays until it is reached, so that a detach can say what is missing.
+// full. The goal stays until it is reached, so that a detach can say what is missing. A standby waits for space instead,
+// because it must be able to fail over at any time.
 //
 // Release 0.5.0 records neither a goal nor a rollback point. Only a flag in oncelog.node shows that it
 // has begun a copy, and that release clears the flag if it is restarted before the copy is complete.
@@ -55,6 +56,12 @@ func (m *Member) RollbackUntil() (index uint64, ok bool) {
 		return 0, false
 	}
 	return g.Index, true
+}
+
+// insistsOnPoint reports whether a copy must fail rather than go on without a rollback point.
+func (m *Member) insistsOnPoint() bool {
+	isStandby := m.c.o.Node.IsStandby
+	return isStandby != nil && isStandby() && m.Applied() > 0
 }
 
 func (m *Member) hasReached(g *datadir.Goal) bool {
@@ -107,10 +114,11 @@ func (m *Member) beginTransit(ctx context.Context, goal *datadir.Goal, mayRollBa
 		goal = old // It is written again, because its first write may have failed.
 	}
 	isWhole := (old == nil && !m.NeedsCopy()) || (old != nil && m.hasReached(old))
-	needsPoint := mayRollBack && isWhole && tr.rollback.Load() == nil && c.TopicCount() > 0 && !m.LacksSpace()
+	insists := m.insistsOnPoint()
+	needsPoint := mayRollBack && isWhole && tr.rollback.Load() == nil && (insists || c.TopicCount() > 0 && !m.LacksSpace())
 	if needsPoint {
 		_, err := m.applier.checkpoint(ctx, false)
-		if err != nil && !vfs.IsFull(err) {
+		if err != nil && (insists || !vfs.IsFull(err)) {
 			return err
 		}
 		needsPoint = err == nil
@@ -120,7 +128,7 @@ func (m *Member) beginTransit(ctx context.Context, goal *datadir.Goal, mayRollBa
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	if needsPoint {
-		if err := m.writeRollbackPointLocked(); err != nil && !vfs.IsFull(err) {
+		if err := m.writeRollbackPointLocked(); err != nil && (insists || !vfs.IsFull(err)) {
 			return err
 		}
 	}
@@ -264,7 +272,8 @@ func (m *Member) keepForRollback(p datadir.StoredPartition) (kept bool, err erro
 	}
 	replaced := filepath.Join(c.dir, datadir.ReplacedName(p))
 	err = c.fs.Rename(filepath.Join(c.dir, p.Partition.String()), replaced)
-	if errors.Is(err, syscall.EXDEV) || errors.Is(err, syscall.EBUSY) { // overlayfs, or a mount point
+	isFixed := errors.Is(err, syscall.EXDEV) || errors.Is(err, syscall.EBUSY) // overlayfs, or a mount point
+	if isFixed && !m.insistsOnPoint() {
 		return false, m.DropRollbackPoint()
 	}
 	if errors.Is(err, fs.ErrNotExist) { // A rollback must not take the next directory for the lost one.

@@ -26,6 +26,7 @@ const (
 
 	DiscardedDir  = layout.Discarded // a replaced partition, until it is removed
 	DetachingFile = layout.Detaching // NodeFile during a detach
+	FailoverFile  = layout.Failover  // NodeFile as it was before a failover, until that is complete
 )
 
 // ErrMember: the directory is that of a member of a cluster, and is used as a plain store.
@@ -125,6 +126,15 @@ func RefuseMember(fsys vfs.FS, dir string, m *Manifest, writes bool) error {
 		return RefuseCopying(dir)
 	}
 	return err
+}
+
+// RefuseFailover returns an ErrMember if a directory has an unfinished failover. Any other use would leave a store of
+// which the old site never learns.
+func RefuseFailover(fsys vfs.FS, dir string) error {
+	if _, err := fsys.Stat(filepath.Join(dir, FailoverFile)); err != nil {
+		return nil // Opening the directory reports why it cannot be read.
+	}
+	return fmt.Errorf("%w, whose failover is not complete: run 'oncelog cluster failover %s --main-is-lost' again", ErrMember, text.ShellWord(dir))
 }
 
 // RefuseCopying returns the ErrMember for reading a member whose partitions may not be as of one instant.

@@ -2,8 +2,10 @@ package clustercmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -15,7 +17,9 @@ import (
 	"github.com/oncelog/oncelog/cluster"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/cluster/member"
+	"github.com/oncelog/oncelog/internal/cluster/node"
 )
 
 // NewCommand returns the command cluster.
@@ -29,13 +33,15 @@ func NewCommand() *cobra.Command {
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	o := &operator{}
-	status := o.command("status", "Show each node, and how many more may fail", statusHelp, statusExamples, nil, o.show)
+	status := o.command("status", "Show each node, and how many more may fail", statusHelp, statusExamples, o.show)
 	status.Flags().BoolVar(&o.wait, "wait", false, "wait until all nodes are in sync, for --timeout at most")
-	cmd.AddCommand(newKeyCommand(), status, newDetachCommand(),
-		o.command("add NODE=HOST:PORT", "Add a node, or change its address", addHelp, addExamples, o.parsePeer, o.add),
-		o.command("remove NODE", "Remove a node", removeHelp, removeExamples, o.parseNode, o.remove),
-		o.command("lead NODE", "Make a node the leader", leadHelp, leadExamples, o.parseNode, o.lead),
-		o.command("upgrade", "Enable the features that all nodes support", upgradeHelp, upgradeExamples, nil, o.upgrade))
+	add := o.command("add NODE=HOST:PORT", "Add a node, or change its address", addHelp, addExamples, o.add, o.parsePeer)
+	add.Flags().BoolVar(&o.standby, "standby", false, "add a standby, which never votes or leads")
+	cmd.AddCommand(newKeyCommand(), status, newDetachCommand(), newFailoverCommand(), add,
+		o.command("role NODE voter|standby", "Give a standby a vote, or make a voter a standby", roleHelp, roleExamples, o.setRole, o.parseNode, o.parseRole),
+		o.command("remove NODE", "Remove a node", removeHelp, removeExamples, o.remove, o.parseNode),
+		o.command("lead NODE", "Make a node the leader", leadHelp, leadExamples, o.lead, o.parseNode),
+		o.command("upgrade", "Enable the features that all nodes support", upgradeHelp, upgradeExamples, o.upgrade))
 	return cmd
 }
 
@@ -46,22 +52,23 @@ type operator struct {
 	wait    bool
 	node    int32
 	address string
+	standby bool
 
 	client *kgo.Client
 	server *kgo.Broker // that has answered with status
 	status cluster.Status
 }
 
-// command returns a subcommand with one argument for parse, or none.
-func (o *operator) command(use, short, long, examples string, parse func(string) error, run func(context.Context) error) *cobra.Command {
+// command returns a subcommand that has one argument for each parser.
+func (o *operator) command(use, short, long, examples string, run func(context.Context) error, parsers ...func(string) error) *cobra.Command {
 	cmd := &cobra.Command{Use: use + " --server HOST:PORT", Short: short, Long: long, Example: examples, Args: ui.Usage(cobra.NoArgs)}
-	if parse != nil {
-		cmd.Args = ui.Usage(cobra.ExactArgs(1))
+	if len(parsers) > 0 {
+		cmd.Args = ui.Usage(cobra.ExactArgs(len(parsers)))
 	}
 	o.flags.Add(cmd)
 	o.Bind(cmd, func(ctx context.Context, args []string) (err error) {
-		if parse != nil {
-			if err := parse(args[0]); err != nil {
+		for i, parse := range parsers {
+			if err := parse(args[i]); err != nil {
 				return ui.UsageError(cmd, err)
 			}
 		}
@@ -117,13 +124,11 @@ func (o *operator) parsePeer(text string) (err error) {
 func (o *operator) add(ctx context.Context) error {
 	host, text, _ := net.SplitHostPort(o.address) // it was checked
 	port, _ := strconv.ParseUint(text, 10, 16)
-	req := kmsg.NewPtrAddRaftVoterRequest()
-	req.VoterID, req.TimeoutMillis = o.node, int32(changeMax.Milliseconds())
-	req.Listeners = []kmsg.AddRaftVoterRequestListener{{Name: "CONTROLLER", Host: host, Port: uint16(port)}}
-	resp, err := req.RequestWith(ctx, o.server)
-	if err == nil {
-		err = refusal(resp.ErrorCode, resp.ErrorMessage)
+	role := ""
+	if o.standby {
+		role = member.RoleStandby
 	}
+	err := o.requestRole(ctx, role, kmsg.AddRaftVoterRequestListener{Name: "CONTROLLER", Host: host, Port: uint16(port)})
 	if err == nil {
 		list := []string{fmt.Sprintf("%d=%s", o.node, o.address)}
 		for _, m := range o.status.Members {
@@ -134,6 +139,61 @@ func (o *operator) add(ctx context.Context) error {
 		fmt.Fprintf(o.Stderr, "oncelog: start it with --node %d --cluster %s\n", o.node, strings.Join(list, ","))
 	}
 	return o.done("added", err)
+}
+
+// requestRole sends AddRaftVoter. The role may be empty; see member.RoleTag.
+func (o *operator) requestRole(ctx context.Context, role string, listeners ...kmsg.AddRaftVoterRequestListener) error {
+	req := kmsg.NewPtrAddRaftVoterRequest()
+	req.VoterID, req.TimeoutMillis = o.node, int32(changeMax.Milliseconds())
+	req.Listeners = listeners
+	if role != "" {
+		if o.status.Level == 0 {
+			return errors.New("the server has not joined its cluster yet; wait for that with 'oncelog cluster status --wait'")
+		}
+		// An older broker would ignore the role, and add a voter.
+		if err := node.CheckStandbyLevel(o.status.Level); err != nil {
+			return errors.New(strings.TrimPrefix(err.Error(), "cluster: "))
+		}
+		req.UnknownTags.Set(member.RoleTag, []byte(role))
+	}
+	resp, err := req.RequestWith(ctx, o.server)
+	if err != nil {
+		return err
+	}
+	return refusal(resp.ErrorCode, resp.ErrorMessage)
+}
+
+func (o *operator) parseRole(text string) error {
+	if text != member.RoleVoter && text != member.RoleStandby {
+		return fmt.Errorf("%.100q is no role: want voter or standby", text)
+	}
+	o.standby = text == member.RoleStandby
+	return nil
+}
+
+func (o *operator) setRole(ctx context.Context) error {
+	o.flags.Announce()
+	if o.standby {
+		return o.done(member.RoleStandby, o.requestRole(ctx, member.RoleStandby))
+	}
+	err := o.requestRole(ctx, member.RoleVoter)
+	if err == nil {
+		err = o.awaitVote(ctx)
+	}
+	return o.done(member.RoleVoter, err)
+}
+
+// awaitVote returns once the node is in sync.
+func (o *operator) awaitVote(ctx context.Context) error {
+	isInSync := func(m cluster.MemberStatus) bool { return m.Node == o.node && m.InSync }
+	for !slices.ContainsFunc(o.status.Members, isInSync) {
+		if wait.Sleep(ctx, askPause) != nil {
+			return errors.New("it has no vote yet (--timeout), and gets one when it has compacted its partitions and caught up; " +
+				"wait for that with 'oncelog cluster status --wait'")
+		}
+		_ = o.askAll(ctx) // A server that does not answer is asked again.
+	}
+	return nil
 }
 
 func (o *operator) remove(ctx context.Context) error {

@@ -3,12 +3,10 @@ package clustercmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -59,26 +57,11 @@ func DescribeRollback(dir string) string {
 	return note
 }
 
-// tornLinesMax limits the lines of datadir.TornFile that an error repeats.
-const tornLinesMax = 10
-
-// LossOf returns an error if the detached store in a directory lacks something that the node had acknowledged, or
-// may have parts of transactions.
+// LossOf returns the error of node.Detached.Loss with its advice and its exit status, or nil.
 func LossOf(dir string, d node.Detached) error {
-	var errs []error
-	if d.Lost != nil {
-		errs = append(errs, fmt.Errorf("what came after entry %d is lost, because the node's files were damaged: %w", d.Last, d.Lost))
-	}
-	if len(d.Damaged) > 0 {
-		errs = append(errs, fmt.Errorf("%d partitions, such as %s, were damaged and may lack records", len(d.Damaged), d.Damaged[0]))
-	}
-	if len(d.Torn) > 0 {
-		shown := d.Torn[:min(len(d.Torn), tornLinesMax)]
-		errs = append(errs, fmt.Errorf("transactions may be incomplete. %s lists what is missing, and 'oncelog verify' reports damage until you remove it:\n  %s",
-			filepath.Join(dir, datadir.TornFile), strings.Join(shown, "\n  ")))
-	}
-	if len(errs) == 0 {
+	loss := d.Loss(dir)
+	if loss == nil {
 		return nil
 	}
-	return &ui.ExitError{Code: ui.ExitDamaged, Err: fmt.Errorf("%w\nIf there is another node, use that one, and keep this directory; else see 'oncelog verify' and 'oncelog repair'", errors.Join(errs...))}
+	return &ui.ExitError{Code: ui.ExitDamaged, Err: fmt.Errorf("%w\nIf there is another node, use that one, and keep this directory; else see 'oncelog verify' and 'oncelog repair'", loss)}
 }

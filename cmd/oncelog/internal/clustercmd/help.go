@@ -6,7 +6,8 @@ const clusterHelp = `Three or five brokers form a cluster if each is started wit
 the same --cluster. Every acknowledged write is on the disks of a majority, and
 another node takes over when the leader fails. To replace a disk, start its node
 with an empty directory, and keep the old disk until the node is in sync.
-docs/how-to/cluster.md has the procedures.
+docs/how-to/cluster.md has the procedures, and docs/how-to/standby.md those for
+a standby at a second site.
 
 --server takes the client address of any node, or of several nodes.
 
@@ -49,6 +50,13 @@ const statusHelp = `Show the state of each node, and what the cluster is waiting
   last_contact  time since the node last responded
   may_fail      how many more nodes may fail without stopping the cluster
 
+Standbys have their own rows, and count neither for --wait nor for the exit
+status.
+
+  ready         the standby has no problem
+  lag           a failover has all that was acknowledged more than so long ago;
+                it is empty while that is unknown
+
 ` + ui.ClientHelp + `
 
 Exit status: 0 all nodes are in sync, 1 some are not, 2 any other error.`
@@ -60,9 +68,56 @@ const statusExamples = `  oncelog cluster status --server a.example:9092
 
 const addHelp = `Add a node, with the address at which the other nodes reach it. Then start the
 node with an empty directory. It copies the store, and votes once it has caught
-up. If the node already belongs to the cluster, this changes its address.` + changeHelpEnd
+up. If the node already belongs to the cluster, this changes its address, and
+the node keeps its role.
 
-const addExamples = `  oncelog cluster add 4=d.example:9191 --server a.example:9092`
+A standby gets all committed records, but never votes or leads, and nothing
+waits for it. It takes over with 'oncelog cluster failover'.` + changeHelpEnd
+
+const addExamples = `  oncelog cluster add 4=d.example:9191 --server a.example:9092
+
+  # a standby at a second site
+  oncelog cluster add 4=d.example:9191 --standby --server a.example:9092`
+
+const roleHelp = `Change the role of a node. A standby must be current to become a voter. It
+compacts its partitions first, and the command returns when it is in sync.
+
+A voter cannot become a standby while it leads, or if the remaining voters would
+not have a majority in sync.
+
+A planned move to another site loses nothing: give its standby a vote, make it
+the leader, and make each of the old voters a standby.` + changeHelpEnd
+
+const roleExamples = `  oncelog cluster role 4 voter --timeout 10m --server a.example:9092
+  oncelog cluster lead 4 --server a.example:9092
+  oncelog cluster role 1 standby --server d.example:9092`
+
+const failoverHelp = `Make a stopped standby the only voter of a new cluster, after its main site is
+lost. It has one instant of the old cluster, with the same offsets and whole
+transactions. Later records are given up, and the old nodes stop for good once
+they reach it. Without --main-is-lost, the command only checks.
+
+  1. Stop the old site, or keep the clients from it.
+  2. Stop the standby, fail over, and start it with the same command line.
+  3. Move the clients to it, and restart the producers.
+  4. Add two nodes with 'oncelog cluster add'.
+
+The command asks the other nodes for two seconds. It refuses if a voter answers,
+or a standby that has later records. It also takes the directory of a voter, in
+case a site is lost during a move.
+
+  complete_until  the node has at least all that was acknowledged before then
+
+If the command is interrupted, run it again before you start the node.
+
+Exit status: 0 done, or possible, 1 the store has damage: repair it, and run the
+command again, 2 refused, or any other error.`
+
+const failoverExamples = `  # what a failover would keep
+  oncelog cluster failover /var/lib/oncelog --cluster-key cluster.pem
+
+  oncelog cluster failover /var/lib/oncelog --cluster-key cluster.pem \
+      --main-is-lost`
 
 const removeHelp = `Remove a node, which stops if it is running. This is refused if the remaining
 nodes would not have a majority in sync.` + changeHelpEnd

@@ -4,6 +4,8 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
+	"fmt"
 	"io"
 	"os"
 
@@ -88,4 +90,39 @@ func ReadKey(keyFile, authoritiesFile string) (k Key, err error) {
 func readPEM(name string) ([]byte, error) {
 	saved, err := settings.ReadFile(name)
 	return textfile.PEM(saved), err
+}
+
+// KeyFlags say how a command that is no node reaches the nodes.
+type KeyFlags struct {
+	key, authorities string
+	plaintext        bool
+}
+
+// Add declares the flags. Their descriptions begin with a prefix.
+func (k *KeyFlags) Add(cmd *cobra.Command, prefix string) {
+	f := cmd.Flags()
+	f.StringVar(&k.key, "cluster-key", "", prefix+"the `FILE` with the key of the nodes")
+	f.StringVar(&k.authorities, "cluster-ca", "", prefix+"the `FILE` of oncelog.cluster.ca, if nodes have keys of their own")
+	f.BoolVar(&k.plaintext, "cluster-plaintext", false, prefix+"the nodes have oncelog.cluster.plaintext=true")
+}
+
+// Check returns an error if the flags do not go together.
+func (k *KeyFlags) Check() error {
+	if k.authorities != "" && k.key == "" {
+		return errors.New("--cluster-ca needs --cluster-key")
+	}
+	return nil
+}
+
+// Dialer reads the files, and returns the dialer.
+func (k *KeyFlags) Dialer() (*transport.Dialer, error) {
+	security := transport.Security{Plaintext: k.plaintext}
+	if k.key != "" {
+		key, err := ReadKey(k.key, k.authorities)
+		if err != nil {
+			return nil, fmt.Errorf("--cluster-key: %w", err)
+		}
+		security.TLS = key.TLS
+	}
+	return transport.NewDialer(security)
 }

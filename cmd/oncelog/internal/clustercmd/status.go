@@ -120,7 +120,10 @@ func isSound(s cluster.Status) bool {
 // show prints the status.
 func (o *operator) show(context.Context) error {
 	s, w, inSync := o.status, o.Out, 0
-	var now time.Time // of the node that answers, whose clock may differ
+	var now time.Time  // of the node that answers, whose clock may differ
+	if s.IsStandby() { // It is not among the members.
+		now = time.Now()
+	}
 	for _, m := range s.Members {
 		if m.LastContact.After(now) {
 			now = m.LastContact
@@ -142,6 +145,15 @@ func (o *operator) show(context.Context) error {
 		w.Bool("in_sync", m.InSync)
 		w.OptionalInt("lag", int64(m.Lag), heard)
 		w.Duration("last_contact", now.Sub(m.LastContact).Round(time.Millisecond), heard)
+		w.String("version", m.Version)
+		w.End()
+	}
+	for _, m := range s.Standbys {
+		w.Begin("standby")
+		w.Int("standby", int64(m.Node))
+		w.String("address", m.Address)
+		w.Bool("ready", m.Problem == "")
+		w.Duration("lag", m.Lag.Round(time.Millisecond), m.Lag != cluster.LagUnknown)
 		w.String("version", m.Version)
 		w.End()
 	}
@@ -205,6 +217,11 @@ func Problems(s cluster.Status) (list []string) {
 	if len(s.Members) > 0 && !slices.ContainsFunc(s.Members, isIntact) && !hasAdvice {
 		list = append(list, "every node has damage. If that lasts, no node has the missing records: stop the nodes, "+
 			"run 'oncelog cluster detach' and 'oncelog repair' on one that votes, and start a new cluster from it")
+	}
+	for _, m := range s.Standbys {
+		if m.Problem != "" {
+			list = append(list, m.Problem)
+		}
 	}
 	return append(list, s.Disagreements...)
 }

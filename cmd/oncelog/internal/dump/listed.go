@@ -48,7 +48,7 @@ func (d *dumper) listedFile(path string) error {
 		err = d.idleTimes(content)
 	case layout.Cleaned:
 		err = d.cleaningProgress(content)
-	case layout.Node, layout.Detaching:
+	case layout.Node, layout.Detaching, layout.Failover:
 		err = d.nodeState(path)
 	default:
 		d.lines(content)

@@ -12,22 +12,18 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/cluster/member"
 	"github.com/oncelog/oncelog/internal/cluster/node"
-	"github.com/oncelog/oncelog/internal/cluster/transport"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 )
 
 // peerFlags name the node of a cluster that a backup comes from.
 type peerFlags struct {
-	address, key, authorities string
-	plaintext                 bool
+	address string
+	keys    clustercmd.KeyFlags
 }
 
 func (p *peerFlags) add(cmd *cobra.Command) {
-	f := cmd.Flags()
-	f.StringVar(&p.address, "peer", "", "copy from the running node with this `HOST:PORT` in --cluster, instead of DIR")
-	f.StringVar(&p.key, "cluster-key", "", "with --peer: the `FILE` with the key of the nodes")
-	f.StringVar(&p.authorities, "cluster-ca", "", "with --peer: the `FILE` of oncelog.cluster.ca, if nodes have keys of their own")
-	f.BoolVar(&p.plaintext, "cluster-plaintext", false, "with --peer: the nodes have oncelog.cluster.plaintext=true")
+	cmd.Flags().StringVar(&p.address, "peer", "", "copy from the running node with this `HOST:PORT` in --cluster, instead of DIR")
+	p.keys.Add(cmd, "with --peer: ")
 }
 
 // checkArguments checks the arguments and flags of both kinds of backups.
@@ -39,8 +35,9 @@ func (b *backup) checkArguments(cmd *cobra.Command, args []string) error {
 		return ui.Usage(cobra.ExactArgs(2))(cmd, args)
 	case len(args) != 1 || b.noLinks:
 		return ui.UsageError(cmd, errors.New("want 'oncelog backup --peer HOST:PORT TO', without DIR and --no-links"))
-	case p.authorities != "" && p.key == "":
-		return ui.UsageError(cmd, errors.New("--cluster-ca needs --cluster-key"))
+	}
+	if err := b.peer.keys.Check(); err != nil {
+		return ui.UsageError(cmd, err)
 	}
 	if err := member.CheckAddress(b.peer.address); err != nil {
 		return ui.UsageError(cmd, fmt.Errorf("--peer: %w", err))
@@ -50,15 +47,7 @@ func (b *backup) checkArguments(cmd *cobra.Command, args []string) error {
 
 // fromPeer copies the store of a running node.
 func (b *backup) fromPeer(ctx context.Context) error {
-	security := transport.Security{Plaintext: b.peer.plaintext}
-	if b.peer.key != "" {
-		key, err := clustercmd.ReadKey(b.peer.key, b.peer.authorities)
-		if err != nil {
-			return fmt.Errorf("--cluster-key: %w", err)
-		}
-		security.TLS = key.TLS
-	}
-	dialer, err := transport.NewDialer(security)
+	dialer, err := b.peer.keys.Dialer()
 	if err != nil {
 		return err
 	}

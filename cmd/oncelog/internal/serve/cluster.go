@@ -17,6 +17,7 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/text"
 	"github.com/oncelog/oncelog/internal/cluster/member"
 	"github.com/oncelog/oncelog/internal/cluster/node"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/cluster/transport"
 )
 
@@ -69,7 +70,7 @@ func (s *serving) setCluster(p *settings.Properties) {
 	if p.Err() != nil { // the options are incomplete
 		return
 	}
-	if err := (broker.Options{Cluster: c}).Validate(); errors.Is(err, transport.ErrUnprotected) {
+	if err := (broker.Options{Cluster: c}).Validate(); errors.Is(err, protocol.ErrUnprotected) {
 		list.Refuse("is not possible: %s, with --cluster-key", inProperties.Replace(text.Plain(err)))
 	} else if err != nil {
 		list.Refuse("is not possible: %s", inProperties.Replace(text.Plain(err)))
