@@ -193,7 +193,7 @@ groups:
           summary: "{{ $labels.instance }} keeps refusing the authentication of clients"
           description: "Its log has the addresses of the clients, and the reasons."
       - alert: OncelogClusterNoLeader
-        expr: oncelog_cluster_leader == -1
+        expr: oncelog_cluster_leader == -1 unless on (instance) oncelog_cluster_is_standby == 1
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -213,6 +213,13 @@ groups:
         annotations:
           summary: "Node {{ $labels.node }} does not catch up"
           description: "Its copy is no faster than the writes of the clients. Check its disk, its link and the node that it copies from, or slow the producers down."
+      - alert: OncelogStandbyNotReady
+        expr: oncelog_cluster_standby_ready == 0 and on (instance) (oncelog_cluster_leads == 1 or oncelog_cluster_is_standby == 1)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The standby {{ $labels.node }} is not ready for a failover"
+          description: "'oncelog cluster status' names its problem. See docs/how-to/standby.md."
       - alert: OncelogClusterDisagrees
         expr: oncelog_cluster_disagreements > 0
         for: 30m

@@ -46,6 +46,12 @@ tests:
       - { series: 'oncelog_cluster_node_in_sync{instance="follower",node="3"}', values: 0x70 }
       - { series: 'oncelog_cluster_node_slow_copy{instance="leader",node="3"}', values: 0x49 1x20 }
       - { series: 'oncelog_cluster_node_slow_copy{instance="follower",node="3"}', values: 0x49 1x20 }
+      - { series: 'oncelog_cluster_standby_ready{instance="leader",node="4"}', values: 0x70 }
+      - { series: 'oncelog_cluster_standby_ready{instance="leader",node="5"}', values: 1x57 0x13 }
+      - { series: 'oncelog_cluster_standby_ready{instance="follower",node="4"}', values: 0x70 }
+      - { series: 'oncelog_cluster_standby_ready{instance="standby",node="4"}', values: 0x70 }
+      - { series: 'oncelog_cluster_is_standby{instance="standby"}', values: 1x70 }
+      - { series: 'oncelog_cluster_leader{instance="standby"}', values: -1x70 }
       - { series: 'oncelog_cluster_disagreements{instance="differs"}', values: 1x70 }
       - { series: 'oncelog_cluster_disagreements{instance="restarting"}', values: 0x49 1x20 }
       - { series: 'oncelog_tier_failing{instance="outage"}', values: 0x39 1x30 }
@@ -93,6 +99,8 @@ tests:
           - { labels: '{alertname="OncelogGroupStuck",instance="a",group="stopped"}', value: 1 }
           - { labels: '{alertname="OncelogClusterDegraded",instance="leader"}', value: 1 }
           - { labels: '{alertname="OncelogClusterCopySlow",instance="leader"}', value: 1 }
+          - { labels: '{alertname="OncelogStandbyNotReady",instance="leader"}', value: 1 }
+          - { labels: '{alertname="OncelogStandbyNotReady",instance="standby"}', value: 1 }
           - { labels: '{alertname="OncelogClusterDisagrees",instance="differs"}', value: 1 }
 
   - interval: 5m

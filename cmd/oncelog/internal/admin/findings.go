@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/oncelog/oncelog/cluster"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clustercmd"
@@ -50,7 +51,7 @@ const freeSpace = "Delete old records with 'oncelog topic trim', delete topics, 
 // findings returns what the counters show to be wrong.
 func (c *counters) findings() (l findingList) {
 	m := &c.Store
-	if c.Unfit != nil {
+	if c.Unfit != nil && !c.Cluster.IsStandby() { // addCluster has the problem of a standby.
 		l.add(true, unfit(c.Unfit))
 	}
 	full := "Records are refused: the disk is full"
@@ -108,6 +109,12 @@ func unfit(err error) finding {
 
 // addCluster adds what the status of a node shows to be wrong.
 func (l *findingList) addCluster(s *cluster.Status) {
+	for _, m := range s.Standbys {
+		if m.Node == s.Node { // The voters report the state of the main site.
+			l.add(m.Problem != "", finding{levelDown, "This standby is not ready", capitalized(m.Problem) + ".", "standbys"})
+			return
+		}
+	}
 	l.add(s.Leader < 0, finding{levelDown, "Records are refused: the cluster has no leader", "A majority of the nodes must run, reach each other, and have space. If the others have a leader, check this node's disk and links.", "nodes"})
 	l.add(s.Leader >= 0 && !s.InSync(), finding{levelDown, "This node is not in sync", "It catches up by itself while it reaches the leader.", "nodes"})
 	l.add(s.Full, finding{levelDown, "Records are refused: the disks of the cluster are nearly full",
@@ -116,8 +123,14 @@ func (l *findingList) addCluster(s *cluster.Status) {
 	rest := *s
 	rest.Full = false // It has its own finding.
 	for _, problem := range clustercmd.Problems(rest) {
-		l.add(true, finding{levelWarning, "The cluster has a problem", strings.ToUpper(problem[:1]) + problem[1:] + ".", "nodes"})
+		l.add(true, finding{levelWarning, "The cluster has a problem", capitalized(problem) + ".", "nodes"})
 	}
+}
+
+// capitalized returns a sentence with a capital first letter.
+func capitalized(sentence string) string {
+	_, size := utf8.DecodeRuneInString(sentence)
+	return strings.ToUpper(sentence[:size]) + sentence[size:]
 }
 
 // holdsLong is the age from which a transaction that holds readers back is a finding. Few clients

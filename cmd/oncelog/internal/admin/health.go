@@ -43,8 +43,9 @@ func (a *Admin) health(w http.ResponseWriter, r *http.Request) {
 // healthFindings returns what is wrong, within checkMax.
 func (s *serving) healthFindings() (l findingList) {
 	if err := s.broker.Health(); err != nil {
-		l.add(true, unfit(err))
-		l.addCluster(new(s.broker.Node().Status()))
+		status := s.broker.Node().Status()
+		l.add(!status.IsStandby(), unfit(err))
+		l.addCluster(&status)
 		return l
 	}
 	c := s.runningCheck()
@@ -90,7 +91,7 @@ func (a *Admin) ready(w http.ResponseWriter, r *http.Request) {
 	}
 	if err := s.broker.Health(); err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
-	} else if node := s.broker.Node(); node != nil && !node.Status().InSync() {
+	} else if node := s.broker.Node(); node != nil && !node.Status().InSync() && !node.Status().IsStandby() {
 		http.Error(w, "this node is not in sync", http.StatusServiceUnavailable)
 	} else {
 		fmt.Fprintln(w, "ok")
@@ -162,7 +163,7 @@ func judgeMajority(s cluster.Status) majorityState {
 		}
 	}
 	switch majority := voters/2 + 1; {
-	case len(s.Members) < 3 || othersInSync >= majority:
+	case len(s.Members) < 3 || s.IsStandby() || othersInSync >= majority:
 		return majorityIndependent
 	case running >= majority:
 		return majorityDependent

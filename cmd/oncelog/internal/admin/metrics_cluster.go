@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"math"
 	"strconv"
 	"time"
 
@@ -50,5 +51,22 @@ func (e exposition) cluster(s cluster.Status) {
 	info := e.family("oncelog_cluster_node_info", gauge, "Role and version of the node at the last contact.", "node", "address", "role", "version")
 	for _, m := range s.Members {
 		info(1, strconv.Itoa(int(m.Node)), m.Address, m.State, m.Version)
+	}
+	e.standbys(s)
+}
+
+func (e exposition) standbys(s cluster.Status) {
+	e.number("oncelog_cluster_is_standby", gauge, "1 if this node is a standby.", oneIf(s.IsStandby()))
+	lag := e.family("oncelog_cluster_standby_lag_seconds", gauge, "A failover has all that was acknowledged more than so long ago. +Inf if that is unknown.", "node")
+	for _, m := range s.Standbys {
+		seconds := m.Lag.Seconds()
+		if m.Lag == cluster.LagUnknown {
+			seconds = math.Inf(1)
+		}
+		lag(seconds, strconv.Itoa(int(m.Node)))
+	}
+	ready := e.family("oncelog_cluster_standby_ready", gauge, "1 if the standby has no problem.", "node")
+	for _, m := range s.Standbys {
+		ready(oneIf(m.Problem == ""), strconv.Itoa(int(m.Node)))
 	}
 }

@@ -89,6 +89,14 @@ func (v *frontView) NodeLag(m cluster.MemberStatus) string {
 	return sumText(numberText, int64(m.Lag), v.Cluster.Leader >= 0)
 }
 
+// StandbyLag returns the lag of a standby in words.
+func (v *frontView) StandbyLag(m cluster.StandbyStatus) string {
+	if m.Lag == cluster.LagUnknown {
+		return "unknown"
+	}
+	return ageText(m.Lag)
+}
+
 // UsedPercent returns the share that the data has of what it could have.
 func (v *frontView) UsedPercent() float64 {
 	return 100 * float64(v.Store.Bytes) / max(float64(v.Store.Bytes)+float64(v.Store.FreeBytes), 1)
