@@ -28,7 +28,7 @@ simulators=(
 	"./internal/test/pipelinesim -pipelinesim.duration=PART"
 	"./internal/test/schedulesim -schedulesim.duration=PART"
 	"./internal/test/tiersim -tiersim.duration=PART"
-	"./internal/test/clustersim -clustersim.duration=PART -clustersim.stories=$((1 + seconds / 240)) -overlap=${OVERLAP:-0}"
+	"./internal/test/clustersim -clustersim.duration=PART -clustersim.sites.duration=PART -clustersim.stories=$((1 + seconds / 240)) -overlap=${OVERLAP:-0}"
 	"./internal/cluster/replica -run Histories -seed=${SEED:-$(date +%s)} -seeds=$((20 + seconds / 4))"
 	"./broker/internal/membership -run Histories -group.duration=PART"
 )

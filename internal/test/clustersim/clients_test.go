@@ -68,6 +68,9 @@ func insist[T any](w *world, what string, f func(*oncelog.Store) (T, error), fin
 	last := ""
 	var silent *process // gave no answer to the last try
 	for deadline := w.now.Add(3 * time.Minute); w.now.Before(deadline); w.sleep(w.duration(100 * time.Millisecond)) {
+		if w.isSiteLost {
+			panic(errSiteLost)
+		}
 		leaders := slices.DeleteFunc(w.processes(), func(p *process) bool { return !p.leads() })
 		if len(leaders) == 0 {
 			continue

@@ -25,6 +25,10 @@
 // lost. In the end each of those survivors is backed up, or detached with a crash in between. The result must have
 // whole transactions and all that the node had shown, and must found a new cluster.
 //
+// TestHistories_Sites adds a standby behind a line that is slow at times, moves the cluster between the sites, and
+// loses the main site at a random moment. The failover may crash. The successor must have one instant of the ledger that is
+// no older than any reported lag, must fence the old clients, and must stop the old nodes when they return.
+//
 // The other tests here play single situations: those in which other systems have lost data, and the
 // tasks and mistakes of an operator.
 package clustersim

@@ -37,6 +37,9 @@ type counts struct {
 	Overlapping, Prepared, Zombies, Restores, FailedSyncs         int
 	Survivors, Rollbacks, Bursts                                  int
 
+	// Of standbys.
+	Failovers, InterruptedFailovers, ExcusedFailovers, RoleChanges, Retirements int
+
 	// Of writing once; see steps.
 	Outlines, CompletedOutlines, PortionsAhead, LeaderPortions    int
 	OutlineReads, Fillings, Links, ErasedFrames, InterruptedSteps int
@@ -168,7 +171,15 @@ func runHistory(w *world) {
 
 func (h *history) spawn(f func()) {
 	h.busy++
-	h.start(nil, func() { f(); h.busy-- })
+	h.start(nil, func() {
+		defer func() {
+			if p := recover(); p != nil && p != errSiteLost {
+				panic(p)
+			}
+			h.busy--
+		}()
+		f()
+	})
 }
 
 // repeat runs a client until the faults end.
@@ -357,7 +368,7 @@ func (h *history) harm(m *machine, f func()) {
 	h.harmed = m
 	f()
 	h.sleep(3 * time.Second)
-	h.await(4*time.Minute, fmt.Sprintf("the cluster recovers from the harm to node %d", m.number), h.isInSync)
+	h.await(4*time.Minute, fmt.Sprintf("the cluster recovers from the harm to node %d", m.number), func() bool { return h.isSiteLost || h.isInSync() })
 	h.harmed = nil
 }
 

@@ -62,6 +62,10 @@ func (w *world) observe(p *process) {
 	if r == nil {
 		return
 	}
+	if p.isLost {
+		p.hasLed = p.hasLed || r.Leads
+		return
+	}
 	if v.role != r {
 		w.checkRole(p, r)
 		*v = view{role: r, next: map[partition]int64{}}

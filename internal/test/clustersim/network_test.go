@@ -23,13 +23,43 @@ var (
 	errReset   = errors.New("connection reset")
 )
 
+// line is the link between two sites.
+type line struct {
+	far     map[string]bool // the addresses of the second site
+	latency time.Duration   // in each direction
+	rate    int             // bytes per second of the data that goes in either direction; 0: no limit
+	freeAt  time.Time
+	isCut   bool
+}
+
+func (l *line) joins(from, to string) bool { return l.far[from] != l.far[to] }
+
+func (w *world) isCut(from, to string) bool {
+	return w.cut[link{from, to}] || w.line.isCut && w.line.joins(from, to)
+}
+
+// transferTime returns how long the sender of some bytes waits for the line, which keeps their order.
+func (w *world) transferTime(bytes int) time.Duration {
+	l := &w.line
+	wait := max(l.freeAt.Sub(w.now), 0)
+	if l.rate > 0 { // A connection that would wait for longer has timed out.
+		wait = min(wait+time.Duration(bytes)*time.Second/time.Duration(l.rate), protocol.StreamTimeout)
+	}
+	l.freeAt = w.now.Add(wait)
+	return wait
+}
+
 // carry calls arrive with the process at an address, after the latency of the link. It waits for a
 // paused one.
 func (w *world) carry(from *process, to string, delay time.Duration, arrive func(*process)) {
-	if from.dead || w.cut[link{from.address, to}] {
+	if from.dead || w.isCut(from.address, to) {
 		return
 	}
-	delay += time.Duration(50+w.rng.IntN(500)) * time.Microsecond
+	if w.line.joins(from.address, to) {
+		delay += w.line.latency
+	} else {
+		delay += time.Duration(50+w.rng.IntN(500)) * time.Microsecond
+	}
 	w.after(delay, func() {
 		if p := w.listening[to]; p != nil {
 			p.handle(func() { arrive(p) })
@@ -53,7 +83,7 @@ func (p *process) Forget(string) {}
 
 func (p *process) Trust(addresses []string) { p.trusted = addresses }
 
-func (p *process) Send(address string, _ protocol.Channel, m protocol.Outgoing) bool {
+func (p *process) Send(address string, channel protocol.Channel, m protocol.Outgoing) bool {
 	w := p.w
 	deliver := func(delay time.Duration, message []byte) {
 		flipped := w.chance(w.weather.flipped)
@@ -68,7 +98,11 @@ func (p *process) Send(address string, _ protocol.Channel, m protocol.Outgoing) 
 		})
 	}
 	// The bytes are taken a little later, as from a queue.
-	w.after(time.Duration(w.rng.IntN(200))*time.Microsecond, func() {
+	wait := time.Duration(w.rng.IntN(200)) * time.Microsecond
+	if channel == protocol.ChannelData && w.line.joins(p.address, address) {
+		wait = w.transferTime(len(bytes.Join(m.Parts, nil)))
+	}
+	w.after(wait, func() {
 		message := bytes.Join(m.Parts, nil)
 		if m.Done != nil {
 			m.Done()
@@ -117,7 +151,7 @@ func (p *process) Greet(address string, greeting []byte) {
 
 func (p *process) Dial(_ context.Context, address string) (protocol.Stream, error) {
 	w, to := p.w, p.w.listening[address]
-	if to == nil || p.dead || w.cut[link{p.address, address}] || w.cut[link{address, p.address}] {
+	if to == nil || p.dead || w.isCut(p.address, address) || w.isCut(address, p.address) {
 		return nil, errRefused
 	}
 	near, far := &stream{owner: p}, &stream{owner: to}
@@ -137,10 +171,13 @@ type stream struct {
 	other  *stream
 	unread []byte
 	closed bool
+
+	onLine    int       // writes to this end that have not arrived yet
+	arrivesAt time.Time // of the last of them
 }
 
 func (s *stream) isCut() bool {
-	return s.owner.w.cut[link{s.other.owner.address, s.owner.address}]
+	return s.owner.w.isCut(s.other.owner.address, s.owner.address)
 }
 
 func (s *stream) Read(b []byte) (int, error) {
@@ -148,7 +185,7 @@ func (s *stream) Read(b []byte) (int, error) {
 	if len(s.unread) == 0 {
 		w.sleep(200 * time.Microsecond)
 	}
-	ended := func() bool { return s.other.closed || s.other.owner.dead }
+	ended := func() bool { return (s.other.closed || s.other.owner.dead) && s.onLine == 0 }
 	switch {
 	case !w.within(protocol.StreamTimeout, func() bool { return s.closed || !s.isCut() && (len(s.unread) > 0 || ended()) }):
 		return 0, errTimeout
@@ -167,8 +204,26 @@ func (s *stream) Write(b []byte) (int, error) {
 		s.closed = true
 		return 0, errReset
 	}
-	s.other.unread = append(s.other.unread, b...)
+	if s.owner.w.line.joins(s.owner.address, s.other.owner.address) {
+		s.writeOnLine(bytes.Clone(b))
+	} else {
+		s.other.unread = append(s.other.unread, b...)
+	}
 	return len(b), nil
+}
+
+func (s *stream) writeOnLine(b []byte) {
+	w, to := s.owner.w, s.other
+	if len(b) > 1000 { // A request is written under a lock.
+		w.within(w.transferTime(len(b)), func() bool { return s.closed })
+	}
+	delay := max(w.line.latency, to.arrivesAt.Sub(w.now))
+	to.arrivesAt = w.now.Add(delay)
+	to.onLine++
+	w.after(delay, func() {
+		to.unread = append(to.unread, b...)
+		to.onLine--
+	})
 }
 
 func (s *stream) Close() error {

@@ -49,8 +49,10 @@ type world struct {
 	dark      map[string]bool // addresses of machines without power, which refuse nothing
 	cut       map[link]bool
 	weather   weather
+	line      line
 	drops     func(from *process, to string, message []byte) bool // may be nil
 
+	isSiteLost    bool // until the successor runs; the clients of the old site give up
 	losesMajority bool // nodes that copy become survivors
 	survivors     []*survivor
 
@@ -74,6 +76,8 @@ type machine struct {
 	mayStop  bool          // the test expects the node to stop by itself
 	skew     time.Duration // of its clock
 	events   []node.Event
+	isLost   bool // it belongs to the predecessor of the cluster, and the ledger ignores it
+	hasLed   bool // since it was lost
 
 	wasFull bool                // its disk has had little space
 	shown   map[partition]int64 // the ends of the partitions that it has shown since its disk was new
@@ -410,13 +414,18 @@ func (w *world) followers() []*process {
 	return slices.DeleteFunc(w.processes(), func(p *process) bool { return p == leader })
 }
 
-// isInSync reports whether every machine runs a member that is in sync, by its own word too.
+// isInSync reports whether every machine runs a member that is in sync or a standby that is current, by its own word too.
 func (w *world) isInSync() bool {
 	leader := w.leader()
 	if leader == nil {
 		return false
 	}
 	s := leader.node.Status()
+	for _, m := range s.Standbys {
+		if !m.Alive || w.now.Sub(m.CurrentAt) > 2*time.Second {
+			return false
+		}
+	}
 	for _, m := range w.machines {
 		if m.process == nil || m.process.paused || m.process.node.Role() == nil {
 			return false
@@ -426,7 +435,7 @@ func (w *world) isInSync() bool {
 			return false
 		}
 	}
-	return len(s.Members) == len(w.machines)
+	return len(s.Members)+len(s.Standbys) == len(w.machines)
 }
 
 func (w *world) awaitSync() { w.await(time.Minute, "all members are in sync", w.isInSync) }

@@ -34,6 +34,20 @@ const (
 	CopySkipped Bug = "snapshot taken without a copy"
 	// CopyUnrecorded: a node takes partitions from another one without recording its goal and its earlier state.
 	CopyUnrecorded Bug = "copy without a rollback point"
+	// PlaceholdersSent: the entries that a standby wants become placeholders also for a voter, and their marks are ignored.
+	PlaceholdersSent Bug = "placeholders sent to a voter"
+	// StandbyDropsPoint: a standby gives up its rollback point when its disk is full.
+	StandbyDropsPoint Bug = "standby gives up its rollback point"
+	// SetBackFollowed: a standby follows every start of a sole voter.
+	SetBackFollowed Bug = "standby follows a voter that was set back"
+	// SuccessorUnfenced: a failover keeps the transaction log and the members of groups.
+	SuccessorUnfenced Bug = "successor without fencing"
+	// AnyGreetingRetires: a node retires for the greeting of a successor at any address.
+	AnyGreetingRetires Bug = "retired by a rehearsal"
+	// LeadsUnasked: a voter leads before it has greeted its standbys.
+	LeadsUnasked Bug = "old voter leads before it asks"
+	// LagFromLog: a sample of the lag counts once the Raft log has its index.
+	LagFromLog Bug = "lag lowered by entries behind a copy"
 )
 
 // Clustered lists the bugs that random histories of clusters must find. The others need several

@@ -60,7 +60,7 @@ type Runner[C any] struct {
 }
 
 // NewRunner returns the runner of the simulator in a package, and declares its flags. run runs the
-// history of a seed.
+// history of a seed. A second runner of a package has a name such as PACKAGE.WORD.
 func NewRunner[C any](flags *flag.FlagSet, name string, run func(seed uint64, trace bool) (C, *Violation), add func(*C, C)) *Runner[C] {
 	return &Runner[C]{
 		name: name, run: run, add: add,
@@ -138,6 +138,7 @@ func (r *Runner[C]) Test(t *testing.T, fixed, random int64) {
 		}
 		v = again
 	}
-	t.Fatalf("%[1]s\nreplay with: go test -tags invariants ./internal/test/%[2]s -run TestHistories -%[2]s.seed=%[3]d%[5]s\nlast of what happened:\n%[4]s\n%[1]s",
-		v.What, r.name, v.Seed, strings.Join(v.Trace[max(len(v.Trace)-60, 0):], "\n"), portionArgument()+overlapArgument())
+	folder, _, _ := strings.Cut(r.name, ".")
+	t.Fatalf("%[1]s\nreplay with: go test -tags invariants ./internal/test/%[6]s -run TestHistories -%[2]s.seed=%[3]d%[5]s\nlast of what happened:\n%[4]s\n%[1]s",
+		v.What, r.name, v.Seed, strings.Join(v.Trace[max(len(v.Trace)-60, 0):], "\n"), portionArgument()+overlapArgument(), folder)
 }
