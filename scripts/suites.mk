@@ -34,6 +34,8 @@ NODES ?= 1
 CHAOSTIME ?= 2m
 # make cluster-chaos, cluster-outages and cluster-resume: a regular expression for the names of the faults; empty: all.
 FAULTS ?=
+# make cluster-sites: how often the main site is lost.
+LOSSES ?= 20
 # make cluster-resume: how long the faults are repeated; 0: each is played once.
 RESUMETIME ?= 0
 # The seed from which the simulators and the other suites draw their random histories; empty: a random one.
@@ -182,7 +184,7 @@ interop-kafka: ## exchange data directories with a real Apache Kafka, in both di
 	@for v in $(KAFKA_VERSION); do echo "Apache Kafka $$v"; KAFKA_VERSION=$$v ./internal/test/interop/run.sh || exit 1; done
 
 ##@ Clusters
-.PHONY: cluster cluster-chaos cluster-outages cluster-resume cluster-upgrade
+.PHONY: cluster cluster-chaos cluster-outages cluster-resume cluster-sites cluster-upgrade bench-standby
 
 cluster: ## three nodes on this machine: their status, kill -9 of the leader under a pipeline, each record exactly once
 	@$(GO) build -o bin/oncelog ./cmd/oncelog
@@ -197,6 +199,14 @@ cluster-outages: ## every kind of client of five libraries goes on after each ou
 
 cluster-resume: ## time the consumers and transactional producers of three libraries after a leader is isolated, hangs or is paused
 	@GO="$(GO)" GOFLAGS="$(GOFLAGS) -tags=$(TAGS)" SEED=$(SEED) RESUMETIME=$(RESUMETIME) FAULTS='$(FAULTS)' ./scripts/clients/run.sh cluster-resume
+
+cluster-sites: ## lose the main site under the transactions of two client libraries, and fail over to its standby: LOSSES=20
+	@GO="$(GO)" GOFLAGS="$(GOFLAGS) -tags=$(TAGS)" LOSSES=$(LOSSES) ./scripts/clients/run.sh cluster-sites; \
+		status=$$?; cat bin/clients/cluster-sites/ledger; exit $$status
+
+bench-standby: ## what a hanging, slow or absent standby costs the voters, and its lag, through a delaying proxy
+	@$(GO) build -o bin/oncelog ./cmd/oncelog
+	@$(GO) test ./internal/test/clusterchaos -run '^$$' -bench Standby -benchtime 1x -chaos.oncelog="$$PWD/bin/oncelog"
 
 cluster-upgrade: ## upgrade three nodes of each release since 0.3.0 one at a time under writes, and take one back; needs the git history: RELEASES=0.7.0
 	@GO="$(GO)" SEED=$(SEED) ./scripts/cluster-upgrade.sh "$(TAGS)"

@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-full, test-latest, test-readme, race, sim, liveness, erasure, stress, stress-fallbacks, fuzz, kill, kill-sql, tier, cluster-chaos, cluster-outages, cluster-resume, cluster-upgrade, memory, differential, interop-kafka, clients, test-peers, portable, docker]
+        target: [test-full, test-latest, test-readme, race, sim, liveness, erasure, stress, stress-fallbacks, fuzz, kill, kill-sql, tier, cluster-chaos, cluster-outages, cluster-resume, cluster-sites, cluster-upgrade, memory, differential, interop-kafka, clients, test-peers, portable, docker]
     env:
       TARGET: ${{ matrix.target }}
     defaults:
@@ -30,7 +30,7 @@ jobs:
         with:
           go-version: ${{ matrix.target == 'test-latest' && 'stable' || '1.27.x' }}
           check-latest: true
-      - if: contains(fromJSON('["cluster-chaos", "cluster-outages", "cluster-resume", "differential", "interop-kafka", "clients"]'), matrix.target)
+      - if: contains(fromJSON('["cluster-chaos", "cluster-outages", "cluster-resume", "cluster-sites", "differential", "interop-kafka", "clients"]'), matrix.target)
         uses: actions/setup-java@v5
         with:
           distribution: temurin

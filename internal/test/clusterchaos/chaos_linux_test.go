@@ -30,11 +30,13 @@ var (
 	seed       = flag.Uint64("chaos.seed", 0, "of the faults; 0: a random one")
 	length     = flag.Duration("chaos.duration", 0, "of the faults of each test; each kind is played at least once")
 	only       = flag.String("chaos.faults", "", "a regular expression for the names of the faults; empty: all")
-	firstPort  = flag.Int("chaos.port", 22000, "the first of 15 ports on 127.0.0.1")
+	firstPort  = flag.Int("chaos.port", 22000, "the first of 25 ports on 127.0.0.1")
 	dir        = flag.String("chaos.dir", "", "for the ledger, and the logs of runs that pass")
 	failures   = flag.String("chaos.failures", "", "keeps the seed, history, logs and directories of each run that fails; empty: that of -chaos.dir")
 	kafka      = flag.String("chaos.kafka", "", "the script that runs Apache Kafka, for TestOutages instead of the command")
+	losses     = flag.Int("chaos.losses", 20, "of the main site, for TestSites")
 	copiers    [][]string
+	booker     []string
 	libraries  [][]string
 	resumers   [][]string
 
@@ -56,6 +58,10 @@ func TestMain(m *testing.M) {
 	})
 	flag.Func("chaos.library", "a program for TestOutages: its library and its arguments, with tabs between them", func(line string) error {
 		libraries = append(libraries, strings.Split(line, "\t"))
+		return nil
+	})
+	flag.Func("chaos.booker", "the second client of TestSites, with tabs between its arguments; it also gets SERVER TOPIC PARTITIONS", func(line string) error {
+		booker = strings.Split(line, "\t")
 		return nil
 	})
 	flag.Parse()

@@ -8,10 +8,12 @@
 //     leader has failed.
 //   - "make cluster-outages" runs TestOutages, which takes every kind of client of five libraries through
 //     each outage. Its tables clientRows and outages have a row for each, and its comment has its checks.
+//   - "make cluster-sites" runs TestSites, which loses a site again and again, and fails over to its standby. Its
+//     comment has its checks. "make bench-standby" runs BenchmarkStandby.
 //
 // In TestServe the nodes are "oncelog serve", and programs with three client libraries copy records
 // in a chain. In TestEmbedded they are a program with package cluster, since Kafka's protocol has no
-// conditional append, and the clock of the command cannot be set. All tests but TestOutages check:
+// conditional append, and the clock of the command cannot be set. All tests but TestOutages and TestSites check:
 //
 //   - Each record is where it was acknowledged, and reaches the end of the chain once and in order.
 //   - A transaction is in all of its partitions or in none, as it was answered.

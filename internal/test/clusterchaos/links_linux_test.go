@@ -27,6 +27,7 @@ type links struct {
 	pids func() map[int]int // of the running nodes
 	fail func(error)
 	work sync.WaitGroup // ends after close
+	line line
 
 	mu        sync.Mutex
 	changed   *sync.Cond
@@ -89,6 +90,9 @@ func (l *links) serve(in net.Conn, to int, target string) {
 
 // forward copies one direction of a connection. Its end is delayed like its bytes.
 func (l *links) forward(dst, src net.Conn, link, direction [2]int) {
+	if l.line.joins(link) {
+		dst = l.line.delay(dst, &l.work)
+	}
 	defer dst.Close()
 	b := make([]byte, 32<<10)
 	for {
