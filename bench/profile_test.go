@@ -14,6 +14,7 @@ import (
 
 func TestRun_StageNamesTheWorkload(t *testing.T) {
 	cases.Slow(t)
+	t.Chdir(t.TempDir()) // With Config.FS, the stores have relative paths.
 	for _, workload := range []Workload{Append, Dedup, Txn, Offsets, Pipeline, Recovery} {
 		var mu sync.Mutex
 		var dumps strings.Builder
