@@ -143,7 +143,9 @@ func (l *loop) trySave() error {
 }
 
 // newReplica returns a Raft id that was never used.
-func (l *loop) newReplica() uint64 { return randomID() }
+func (l *loop) newReplica() uint64 {
+	return randomID()
+}
 
 // randomID returns a number that is neither 0 nor one of the highest, which Raft reserves.
 func randomID() uint64 {
