@@ -127,7 +127,7 @@ func (l *loop) storeProblem(h holding) string {
 	case h.refuses || l.isLow(h.free):
 		return fmt.Sprintf("node %d lacks space; enlarge its disk, or %s", node, checkLimits)
 	case h.checkpoint == 0:
-		return fmt.Sprintf("node %d cannot fail over until its first copy is complete; its log shows the progress", node)
+		return fmt.Sprintf("node %d cannot fail over until its first copy is complete, so wait for that; it has received %d MiB since its start", node, l.received.Load()>>20)
 	case h.damaged > 0:
 		return fmt.Sprintf("node %d has damaged partitions, which it repairs from the voters; check its disk", node)
 	case h.bucket != "":
