@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
@@ -63,7 +64,7 @@ func ExampleStore_RunPipeline_totals() {
 	// bob 8
 }
 
-// addUp keeps the total of each customer, who is the key of a payment.
+// addUp keeps a total for each customer. The key of a payment is the customer's name.
 func addUp(ctx context.Context, store *oncelog.Store) error {
 	if err := errors.Join(store.EnsureTopic(ctx, "totals", tableConfig), store.EnsureTopic(ctx, "dead", oncelog.TopicConfig{})); err != nil {
 		return err
@@ -111,7 +112,7 @@ func pay(ctx context.Context, producer *oncelog.Producer, totals *oncelog.Table,
 	if err != nil {
 		return nil, err
 	}
-	if err := ack.WaitHandled(ctx, "totals"); err != nil { // That is the pipeline's group.
+	if err := ack.WaitHandled(ctx, "totals"); err != nil { // "totals" is the pipeline's group.
 		return nil, err
 	}
 	return totals.Get(ctx, payment.Key)
@@ -129,7 +130,7 @@ func ExampleOutput_Get() {
 	o := oncelog.PipelineOptions{Group: "billing", Topic: "orders", Tables: []string{"prices"}, StopAtEnd: true}
 	err := store.RunPipeline(ctx, o, func(ctx context.Context, order *oncelog.Record, out *oncelog.Output) error {
 		price, err := out.Get("prices", order.Value)
-		if err != nil || price == nil { // If the table itself has failed, the pipeline ends, and this is not committed.
+		if err != nil || price == nil { // If the table itself has failed, the pipeline stops and commits no dead letter.
 			return out.Send("dead", deadLetter(order, cmp.Or(err, errors.New("the item has no price"))))
 		}
 		return out.Send("bills", oncelog.Message{Value: fmt.Appendf(nil, "%.100s: %.20s", order.Value, price)})
@@ -148,7 +149,7 @@ func ExampleOutput_Get() {
 	// dead: plums
 }
 
-// amountOf checks a record from any sender, and returns its amount.
+// amountOf validates a payment record, and returns its amount.
 func amountOf(r *oncelog.Record) (int64, error) {
 	if len(r.Key) == 0 || len(r.Key) > 256 || len(r.Value) > 20 {
 		return 0, errors.New("the key is missing, or the key or the value is too long")
@@ -157,7 +158,7 @@ func amountOf(r *oncelog.Record) (int64, error) {
 }
 
 // deadLetter returns a message about a bad record. A copy of the whole record could be too large for any topic, so the
-// message has the beginnings of its key and value, and says where the rest is.
+// message has only the first kilobyte of the key and of the value, and names the offset of the original.
 func deadLetter(r *oncelog.Record, cause error) oncelog.Message {
 	const limit = 1 << 10
 	return oncelog.Message{
@@ -167,6 +168,59 @@ func deadLetter(r *oncelog.Record, cause error) oncelog.Message {
 			{Key: "error", Value: fmt.Appendf(nil, "%.200s", cause)},
 		},
 	}
+}
+
+// A pipeline counts the clicks of each minute in a table, and sends each count when its minute has ended.
+func ExampleStore_RunPipeline_windows() {
+	ctx := context.Background()
+	store := must(oncelog.Open("data", oncelog.Options{FS: oncelog.NewMemFS()}))
+	defer store.Close(ctx)
+	check(store.CreateTopic(ctx, "clicks", oncelog.TopicConfig{}))
+	check(store.CreateTopic(ctx, "counts", oncelog.TopicConfig{}))
+	check(store.CreateTopic(ctx, "windows", tableConfig))
+	producer := must(store.NewProducer(ctx, oncelog.ProducerOptions{}))
+	noon := time.Date(2026, time.January, 2, 12, 0, 0, 0, time.UTC)
+	for _, at := range []time.Time{noon, noon.Add(59 * time.Second), noon.Add(time.Minute), time.Now().Add(10 * time.Minute)} {
+		must(producer.Send(ctx, "clicks", oncelog.Message{Timestamp: at}))
+	}
+	check(producer.Close(ctx))
+
+	check(countPerMinute(ctx, store)) // The window of the last click stays open.
+
+	check(store.ReadTopic(ctx, "counts", func(r *oncelog.Record) error {
+		fmt.Printf("%s: %s\n", r.Key, r.Value)
+		return nil
+	}))
+	// Unordered output:
+	// 2026-01-02T12:00:00Z: 2
+	// 2026-01-02T12:01:00Z: 1
+}
+
+// countPerMinute sends the number of clicks in each minute to the topic "counts", five seconds after that minute has ended.
+func countPerMinute(ctx context.Context, store *oncelog.Store) error {
+	o := oncelog.PipelineOptions{Group: "counting", Topic: "clicks", Tables: []string{"windows"}, StopAtEnd: true}
+	o.Tick = func(ctx context.Context, worker int, caughtUp time.Time, out *oncelog.Output) error {
+		return out.Each("windows", nil, func(key, count []byte) error {
+			seconds, _ := strconv.ParseInt(string(key), 10, 64)
+			start := time.Unix(seconds, 0).UTC()
+			if caughtUp.Before(start.Add(time.Minute + 5*time.Second)) {
+				return nil // The window is still open.
+			}
+			if err := out.Send("counts", oncelog.Message{Key: start.AppendFormat(nil, time.RFC3339), Value: count}); err != nil {
+				return err
+			}
+			return out.Put("windows", key, nil) // A nil value deletes the row.
+		})
+	}
+	return store.RunPipeline(ctx, o, func(ctx context.Context, click *oncelog.Record, out *oncelog.Output) error {
+		key := fmt.Append(nil, time.UnixMilli(click.Timestamp).Truncate(time.Minute).Unix())
+		stored, err := out.Get("windows", key)
+		if err != nil {
+			return err
+		}
+		count, _ := strconv.Atoi(string(stored)) // A new window has no row, which gives 0.
+		return out.Put("windows", key, fmt.Append(nil, count+1))
+	})
 }
 
 // One pipeline passes the records of two topics to another system, with one request for each transaction.
@@ -189,9 +243,9 @@ func ExampleStore_RunPipeline_flush() {
 	// bills: 2.50
 }
 
-// export calls upsert with many records at once. After a crash or a stop, upsert gets some of them again.
+// export calls upsert with many records at once. After a crash or a stop, upsert gets some records again.
 func export(ctx context.Context, store *oncelog.Store, upsert func(context.Context, []*oncelog.Record) error) error {
-	var rows []*oncelog.Record // With several workers, keep a slice for each, and fill that of r.Index % o.Workers.
+	var rows []*oncelog.Record // With several workers, keep one slice per worker. Record r belongs to worker r.Index % o.Workers.
 	o := oncelog.PipelineOptions{Group: "export", Topic: "orders", MoreTopics: []string{"bills"}, StopAtEnd: true}
 	o.Flush = func(ctx context.Context, worker int, out *oncelog.Output) error {
 		if len(rows) == 0 {

@@ -20,17 +20,12 @@ import (
 )
 
 // TestLibraryTutorial builds the program of the library tutorial, runs the commands of that page
-// and compares their output. The loop by hand of the guide is compiled with the program.
+// and compares their output.
 func TestLibraryTutorial(t *testing.T) {
 	sample.Slow(t)
 	const page = "docs/getting-started/library.md"
-	const loopHead = "package main\n\nimport (\n\t\"context\"\n\t\"fmt\"\n\n\t\"github.com/oncelog/oncelog\"\n)\n\n"
-	dir := t.TempDir()
-	loop := saveGoBlock(t, pipelineGuide, 3, loopHead, filepath.Join(dir, "loop.go"))
-	runPage(t, page, filepath.Join(dir, "billing"), 3, loop)
+	runPage(t, page, filepath.Join(t.TempDir(), "billing"), 3)
 }
-
-const pipelineGuide = "docs/how-to/pipelines.md"
 
 // TestReadmeProgram runs the program of the README twice. Each run places one order.
 func TestReadmeProgram(t *testing.T) {
@@ -56,16 +51,18 @@ func TestProfileGuide(t *testing.T) {
 	build(t, filepath.Join(dir, "program"), main, profiles)
 }
 
-// TestPipelineGuide checks that the guide shows the code of the examples, in all blocks but the loop.
+// TestPipelineGuide checks that the guide shows the code of the examples.
 func TestPipelineGuide(t *testing.T) {
-	example, err := os.ReadFile("example_pipeline_test.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, nth := range []int{0, 1, 2} {
-		if block := goBlock(t, pipelineGuide, nth); !strings.Contains(string(example), block) {
-			t.Errorf("example_pipeline_test.go lacks this code of %s:\n%s", pipelineGuide, block)
-		}
+	wantCodeOf(t, "docs/how-to/pipelines.md", "example_pipeline_test.go")
+}
+
+// TestGuides_FirstPrograms builds the program with which each of these guides begins, and compares its output with the page.
+func TestGuides_FirstPrograms(t *testing.T) {
+	sample.Slow(t)
+	for guide, program := range map[string]string{"pipelines": "billing", "tables": "visits", "timers": "remind"} {
+		t.Run(guide, func(t *testing.T) {
+			runPage(t, "docs/how-to/"+guide+".md", filepath.Join(t.TempDir(), program), 1)
+		})
 	}
 }
 
@@ -85,7 +82,8 @@ func TestTableGuide(t *testing.T) {
 	wantCodeOf(t, "docs/how-to/tables.md", "example_table_test.go", "example_pipeline_test.go")
 }
 
-// wantCodeOf checks that each block of Go code in a page is part of one of the files.
+// wantCodeOf checks that each block of Go code in a page is part of one of the files. It leaves out complete programs,
+// which runPage tests.
 func wantCodeOf(t *testing.T, page string, files ...string) {
 	t.Helper()
 	var example []byte
@@ -97,7 +95,7 @@ func wantCodeOf(t *testing.T, page string, files ...string) {
 		t.Fatalf("%s has no Go code: %v", page, err)
 	}
 	for _, block := range blocks {
-		if !strings.Contains(string(example), block) {
+		if !strings.HasPrefix(block, "package main\n") && !strings.Contains(string(example), block) {
 			t.Errorf("%v lack this code of %s:\n%s", files, page, block)
 		}
 	}

@@ -17,7 +17,8 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
-// The next functions have the code of docs/how-to/timers.md. The suite "timers" in scripts/clients runs its commands.
+// The next functions have the code of docs/how-to/timers.md. The suite "timers" in scripts/clients runs its commands,
+// and TestGuides_FirstPrograms in the root package runs the program with which it begins.
 
 func runDeadlines(ctx context.Context, store *oncelog.Store) error {
 	return store.RunTimers(ctx, oncelog.TimerOptions{Topic: "later", To: "commands"})
@@ -79,7 +80,7 @@ func retryForADay(ctx context.Context, store *oncelog.Store, post func(context.C
 
 func TestTimersGuide_ShowsTestedCode(t *testing.T) {
 	tested := string(must(os.ReadFile("timers_guide_test.go")))
-	for _, block := range must(tutorial.Blocks("../../../docs/how-to/timers.md", "go")) {
+	for _, block := range must(tutorial.Blocks("../../../docs/how-to/timers.md", "go"))[1:] {
 		if !strings.Contains(tested, block) {
 			t.Errorf("the test does not have this code of the guide:\n%s", block)
 		}
@@ -130,7 +131,7 @@ func TestTimersGuide_Retries(t *testing.T) {
 	})
 }
 
-// A cancelled value leaves all files within the times that the guide states, although nothing else is written.
+// A cancelled value leaves all files within the times that docs/reference/limits.md states, although nothing else is written.
 func TestTimersGuide_Erasure(t *testing.T) {
 	sample.Slow(t)
 	mem := vfs.NewMem()
