@@ -11,9 +11,11 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -47,14 +49,16 @@ func TestReference(t *testing.T) {
 	noError(t, err)
 	formats, err := reference.FileFormats(readInRepository(t, "docs/reference/file-formats.md"))
 	noError(t, err)
+	compatibility := readInRepository(t, "docs/reference/compatibility.md")
+	compatibility, err = reference.KafkaAPIs(compatibility, apiVersionsOf(t, single), apiVersionsOf(t, node))
+	noError(t, err)
 	for name, want := range map[string]string{
 		"README.md":                              readme,
 		"docs/images/benchmarks.svg":             results.Chart(),
 		"docs/reference/benchmarks.md":           results.Page(),
 		"docs/reference/broker-configuration.md": reference.BrokerConfiguration(),
-		"docs/reference/commands.md":             reference.Commands(newRootCommand()),
+		"docs/reference/compatibility.md":        compatibility,
 		"docs/reference/file-formats.md":         formats,
-		"docs/reference/kafka-apis.md":           reference.KafkaAPIs(apiVersionsOf(t, single), apiVersionsOf(t, node)),
 		"docs/reference/metrics.md":              reference.Metrics(metrics),
 		"docs/reference/topic-configuration.md":  reference.TopicConfiguration(),
 	} {
@@ -64,6 +68,31 @@ func TestReference(t *testing.T) {
 			t.Errorf("%s is stale: run 'make docs'", name)
 		}
 	}
+}
+
+// TestRootHelp_ListsDirectoryCommands compares the list in the help with the usage lines of the commands.
+func TestRootHelp_ListsDirectoryCommands(t *testing.T) {
+	want := "These commands take a log directory: " + strings.Join(directoryCommands(newRootCommand()), ", ") + "."
+	if help := strings.Join(strings.Fields(rootHelp), " "); !strings.Contains(help, want) {
+		t.Errorf("rootHelp lacks %q", want)
+	}
+}
+
+// directoryArgument matches the usage line of a command that takes a log directory.
+var directoryArgument = regexp.MustCompile(`\bDIR\b`)
+
+// directoryCommands returns the names of all visible commands below parent that take a log directory.
+func directoryCommands(parent *cobra.Command) (names []string) {
+	for _, cmd := range parent.Commands() {
+		if !cmd.IsAvailableCommand() {
+			continue
+		}
+		if directoryArgument.MatchString(cmd.Use) {
+			names = append(names, strings.TrimPrefix(cmd.CommandPath(), "oncelog "))
+		}
+		names = append(names, directoryCommands(cmd)...)
+	}
+	return names
 }
 
 func noError(t *testing.T, err error) {

@@ -69,10 +69,25 @@ on this machine with 'oncelog bench suite'.
 
 This command is also a client for any Kafka broker (produce, consume, topic,
 group, txn, user, acl, config, quota), and a tool for the log directories of
-oncelog and Apache Kafka (topics, verify, dump, backup, restore, recover,
-repair, compact).
-Save a broker's address and credentials with 'oncelog profile save'.
+oncelog and Apache Kafka. Save a broker's address and credentials with
+'oncelog profile save'. Most commands print JSON with -o json, but serve,
+version and completion do not.
 
+These commands take a log directory: backup, cluster detach, cluster failover,
+compact, consume, group describe, group list, group reset, recover, repair,
+restore, serve, topics, txn abort, txn describe, txn hanging, txn list,
+txn resolve, verify.
+The command dump takes a log directory too, or any file in it.
+
+Only serve, cluster detach and the commands whose help says so change a
+directory, and no other program may use the directory meanwhile. The other
+commands can read a directory while a single broker or a program is using it.
+They refuse the directory of a cluster node that is running or has crashed.
+Stop the node cleanly first, or use a command that has --server. The exception
+is backup, which also copies a node that has crashed.
+
+Some commands have other exit statuses than the following, and their help then
+lists those.
 ` + ui.ExitCodesHelp
 
 const rootExamples = `  # run a broker, and use it from another terminal

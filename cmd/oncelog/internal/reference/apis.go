@@ -8,12 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// KafkaAPIs returns the page of supported APIs, from the ApiVersions responses of a single broker
-// and of a cluster node.
-func KafkaAPIs(single, node *kmsg.ApiVersionsResponse) string {
-	p := newPage("Kafka APIs", "the broker's ApiVersions response")
-	p.text("The broker offers these APIs and versions of the Kafka protocol. Clients negotiate versions by themselves. " +
-		"Some APIs exist only so that tools get a clear answer: see the [missing features](compatibility.md#missing-features).")
+// KafkaAPIs returns the page on compatibility with its table of supported APIs, which comes from the ApiVersions
+// responses of a single broker and of a cluster node.
+func KafkaAPIs(document string, single, node *kmsg.ApiVersionsResponse) (string, error) {
 	var rows [][]string
 	for _, a := range node.ApiKeys {
 		name := kmsg.NameForKey(a.ApiKey)
@@ -26,6 +23,7 @@ func KafkaAPIs(single, node *kmsg.ApiVersionsResponse) string {
 		}
 		rows = append(rows, []string{name, strconv.Itoa(int(a.ApiKey)), versions})
 	}
+	p := &page{}
 	p.table([]string{"API", "Key", "Versions"}, rows, 3)
-	return p.String()
+	return Replace(document, "apis", p.String())
 }

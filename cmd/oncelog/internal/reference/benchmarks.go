@@ -32,13 +32,16 @@ func (r *Results) headlines() (columns []string, rows []Row) {
 
 // Page returns the benchmark page. The results must pass CheckPublishable.
 func (r *Results) Page() string {
-	p := newPage("Benchmarks", "bench/results.json")
+	p := newPage("Benchmark results", "bench/results.json")
 	for _, paragraph := range r.About {
 		p.text(paragraph)
 	}
-	p.text(fmt.Sprintf("All values are from %s, on %s.", r.Benchmarks[0].Version, r.hardware()))
+	p.text(fmt.Sprintf("All values are from %s, on %s.", r.Benchmarks[0].Version, r.Benchmarks[0].Hardware))
 	for i := range r.Tables {
 		p.WriteString(r.Section(&r.Tables[i]))
+	}
+	for _, paragraph := range r.Closing {
+		p.text(paragraph)
 	}
 	return p.String()
 }
@@ -52,15 +55,19 @@ func (r *Results) hardware() string {
 	return fmt.Sprintf("%s, with flushes of %.2g ms", r.Benchmarks[0].Hardware, stats.Median(flushes))
 }
 
-// Section returns a table with its heading, its method, its notes and its commands. It returns nothing for a new table,
-// all of whose rows wait for the next run.
+// Section returns a table with its heading, its conclusion, its method, its notes and its commands. It returns nothing
+// for a new table, all of whose rows wait for the next run.
 func (r *Results) Section(t *Table) string {
 	if len(t.Rows) == 0 {
 		return ""
 	}
 	p := &page{}
 	p.text("## " + t.Title)
+	if t.Conclusion != "" {
+		p.text(t.Conclusion)
+	}
 	p.text(t.Method)
+	p.text(fmt.Sprintf("At the start of this run, a disk flush took %.2g ms.", r.Benchmark(t.Benchmark).FlushMillis))
 	p.WriteString(t.Markdown())
 	for _, note := range t.Notes {
 		p.text(note)
@@ -80,30 +87,24 @@ func (r *Results) Section(t *Table) string {
 	return p.String()
 }
 
-// Lead returns the figure for the beginning of the README.
+// Lead returns the figures for the beginning of the README: a paragraph, and a table that compares oncelog with its peers.
 func (r *Results) Lead() string {
 	p := &page{}
+	var lines [][]string
 	for _, t := range r.Tables {
 		for _, row := range t.Rows {
-			if row.Lead == "" {
-				continue
+			if row.Peer != nil {
+				cells := row.formatValues()
+				lines = append(lines, []string{row.Peer.Workload, "**" + cells[0] + "**", row.Peer.Name + ": " + cells[1]})
 			}
-			row.Unit = "" // The sentence has it.
-			figures := strings.NewReplacer("{}", row.format(row.Values[0]), "{share}", t.share(&row))
-			p.text(figures.Replace(row.Lead))
+			if row.Lead != "" {
+				row.Unit = "" // The sentence has it.
+				p.text(strings.ReplaceAll(row.Lead, "{}", row.format(row.Values[0])))
+			}
 		}
 	}
+	p.table([]string{"Workload", "oncelog", "Compared with"}, lines, 1)
 	return p.String()
-}
-
-// share returns the first value of a row as a percentage of that of its reference, or "" if one is missing.
-func (t *Table) share(row *Row) string {
-	i := slices.IndexFunc(t.Rows, func(other Row) bool { return other.Name == row.Reference })
-	if i < 0 || row.Values[0] == nil || t.Rows[i].Values[0] == nil {
-		return ""
-	}
-	ours, theirs := *row.Values[0], *t.Rows[i].Values[0]
-	return fmt.Sprintf("%.0f%%", 100*ours/theirs)
 }
 
 // processorNumbers matches the family, model and stepping of a processor, which only the page of benchmarks shows.
@@ -139,11 +140,48 @@ func (t *Table) Markdown() string {
 		for _, ratio := range row.Ratios {
 			ratios = append(ratios, ratio.format())
 		}
-		lines = append(lines, t.line(row.Name, row.formatValues(), ratios))
+		lines = append(lines, t.line(row.Name, t.cells(&row), ratios))
+	}
+	var titles []string
+	for _, column := range t.Columns {
+		titles = append(titles, strings.TrimSuffix(column, writtenSuffix))
 	}
 	p := &page{}
-	p.table(t.line("Measurement", t.Columns, t.Ratios), lines, 1)
+	p.table(t.line("Measurement", titles, t.Ratios), lines, 1)
 	return p.String()
+}
+
+// A log whose appends return before they are written has two columns with these suffixes. The first counts the appends
+// that were written, and the second counts all. The page joins them, because they are mostly equal.
+const (
+	writtenSuffix = ", written"
+	rawSuffix     = ", raw"
+)
+
+// rawExcess is the factor by which the rate of all appends must exceed that of the written ones to be shown.
+const rawExcess = 1.05
+
+// isRaw reports whether a column is shown as part of the column before it.
+func (t *Table) isRaw(column int) bool {
+	name, found := strings.CutSuffix(t.Columns[column], rawSuffix)
+	return found && column > 0 && t.Columns[column-1] == name+writtenSuffix
+}
+
+// cells returns the formatted values of a row, with each raw value joined to the value before it.
+func (t *Table) cells(row *Row) []string {
+	cells := row.formatValues()
+	for i, raw := range row.Values {
+		if raw == nil || !t.isRaw(i) {
+			continue
+		}
+		switch written := row.Values[i-1]; {
+		case written == nil:
+			cells[i-1] = cells[i]
+		case *raw > *written*rawExcess:
+			cells[i-1] += " (" + cells[i] + ")"
+		}
+	}
+	return cells
 }
 
 // line returns the cells of a line, with each ratio after its pair of values. A side that is in several pairs is shown
@@ -151,7 +189,7 @@ func (t *Table) Markdown() string {
 func (t *Table) line(name string, values, ratios []string) []string {
 	line := []string{name}
 	for i, value := range values {
-		if slices.Index(t.Sides, t.Sides[i]) == i {
+		if slices.Index(t.Sides, t.Sides[i]) == i && !t.isRaw(i) {
 			line = append(line, value)
 		}
 		if i%2 == 1 && i/2 < len(ratios) {

@@ -11,8 +11,8 @@ const savedResults = `{"machine": "On {}.", "setup": "Before.", "caveats": "Afte
 	{"name": "a", "seconds": 1, "version": "v1", "hardware": "a Z80 (family 1, stepping 2)", "flush_ms": 0.2, "steps": [{"commands": ["run 1", "run 2"]}]},
 	{"name": "other", "seconds": 1, "version": "v1", "hardware": "a Z80 (family 1, stepping 2)", "flush_ms": 0.2}], "tables": [
 	{"title": "A", "method": "x", "benchmark": "a", "columns": ["ours", "theirs"], "sides": ["o", "t"], "rows": [
-		{"name": "rate", "unit": "/s", "values": [1234567, 81.5], "headline": "higher", "command": "run", "lead": "{} a second, {share}.",
-			"reference": "raw"},
+		{"name": "rate", "unit": "/s", "values": [1234567, 81.5], "headline": "higher", "command": "run", "lead": "{} a second.",
+			"peer": {"name": "Theirs", "workload": "Small appends"}},
 		{"name": "raw", "unit": "/s", "values": [5000000, 90]},
 		{"name": "detail", "unit": "ms", "values": [1, 2]}]},
 	{"title": "B", "method": "y", "benchmark": "a", "columns": ["tuned", "other", "ours"], "sides": ["t", "x", "o"], "ratios": ["Ratio"], "rows": [
@@ -25,15 +25,38 @@ func TestPage_RatiosAndCommands(t *testing.T) {
 	}
 	page := r.Page()
 	for text, want := range map[string]int{
-		"| Measurement | tuned | other | Ratio | ours |":                    1,
-		"| memory | 200 MiB | 7 MiB | 0.5× (0.4–0.75) | 50 MiB |":           1,
-		"from v1, on a Z80 (family 1, stepping 2), with flushes of 0.2 ms.": 1,
-		"```sh\nrun 1\nrun 2\n```":                                          1,
-		"`make bench-publish ONLY=a`":                                       2,
+		"| Measurement | tuned | other | Ratio | ours |":          1,
+		"| memory | 200 MiB | 7 MiB | 0.5× (0.4–0.75) | 50 MiB |": 1,
+		"from v1, on a Z80 (family 1, stepping 2).":               1,
+		"a disk flush took 0.2 ms.\n\n| Measurement |":            2,
+		"```sh\nrun 1\nrun 2\n```":                                1,
+		"`make bench-publish ONLY=a`":                             2,
 	} {
 		if got := strings.Count(page, text); got != want {
 			t.Errorf("the page has %q %d times, want %d:\n%s", text, got, want, page)
 		}
+	}
+}
+
+func TestMarkdown_JoinsWrittenAndRawColumns(t *testing.T) {
+	table := Table{
+		Columns: []string{"theirs, written", "theirs, raw"},
+		Sides:   []string{"written", "raw"},
+		Rows: []Row{
+			{Name: "close", Values: []*float64{new(100.0), new(101.0)}},
+			{Name: "apart", Values: []*float64{new(100.0), new(150.0)}},
+			{Name: "only raw", Values: []*float64{nil, new(2.0)}},
+		},
+	}
+	const want = `
+| Measurement | theirs |
+|---|--:|
+| close | 100 |
+| apart | 100 (150) |
+| only raw | 2 |
+`
+	if got := table.Markdown(); got != want {
+		t.Errorf("got %s\nwant %s", got, want)
 	}
 }
 
@@ -59,8 +82,15 @@ func TestHeadlines_ColumnsOfSeveralRuns(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := r.Lead(); got != "\n1,234,567 a second, 25%.\n" {
-		t.Errorf("the first figure is %q", got)
+	const wantLead = `
+1,234,567 a second.
+
+| Workload | oncelog | Compared with |
+|---|--:|--:|
+| Small appends | **1,234,567/s** | Theirs: 81.5/s |
+`
+	if got := r.Lead(); got != wantLead {
+		t.Errorf("got %s\nwant %s", got, wantLead)
 	}
 	const want = `
 On a Z80, with flushes of 0.2 ms.
@@ -102,7 +132,7 @@ func TestResults_NotPublishable(t *testing.T) {
 		{`"v1"`, `"v0"`, "a is from v0"},
 		{`a Z80`, `a 6502`, "on a 6502"},
 		{`[1, 2]`, `[null, null]`, "has not reported"},
-		{`"reference": "raw"`, `"reference": "lost"`, "correct its reference"},
+		{`[1234567, 81.5]`, `[1234567, null]`, "correct or delete its peer"},
 	} {
 		r, err := ReadResults([]byte(strings.Replace(savedResults, c.old, c.new, 1)))
 		if err == nil {

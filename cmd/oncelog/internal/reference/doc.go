@@ -1,5 +1,5 @@
 // Package reference generates the reference pages of the manual from the tables that the broker
-// uses, from the list of commands and from saved benchmark results.
+// uses, and from saved benchmark results.
 //
 // The command does not link this package. TestReference in cmd/oncelog compares the result with
 // the files in the repository, and "make docs" writes it.

@@ -8,18 +8,18 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
-	"strings"
 )
 
 // Results is the content of bench/results.json. It has all figures of the benchmark page and of the README, and the
 // commands that measure them.
 type Results struct {
-	Machine    string      `json:"machine"`    // the README's paragraph before its table; {} stands for the hardware
-	Setup      string      `json:"setup"`      // the README's paragraph before the broker's chart
-	Caveats    string      `json:"caveats"`    // the README's paragraph after that chart
-	Columns    []string    `json:"columns"`    // the bars of that chart, in pairs of oncelog and its peer
-	About      []string    `json:"about"`      // paragraphs at the top of the page
-	Benchmarks []Benchmark `json:"benchmarks"` // the most important first
+	Machine    string      `json:"machine"`           // the README's paragraph before its table; {} stands for the hardware
+	Setup      string      `json:"setup"`             // the README's paragraph before the broker's chart
+	Caveats    string      `json:"caveats"`           // the README's text after that chart, which says where others are faster
+	Columns    []string    `json:"columns"`           // the bars of that chart, in pairs of oncelog and its peer
+	About      []string    `json:"about"`             // paragraphs at the top of the page
+	Closing    []string    `json:"closing,omitempty"` // headings and paragraphs after the last table
+	Benchmarks []Benchmark `json:"benchmarks"`        // the most important first
 	Tables     []Table     `json:"tables"`
 }
 
@@ -46,11 +46,13 @@ type Step struct {
 
 // Table has results that share a method.
 type Table struct {
-	Title     string   `json:"title"`
-	Benchmark string   `json:"benchmark"`
-	Method    string   `json:"method"`
-	Columns   []string `json:"columns"`
-	Sides     []string `json:"sides"` // the benchmark's name for each column
+	Title     string `json:"title"`
+	Benchmark string `json:"benchmark"`
+	// Conclusion opens the section. It has no figures, but must be checked against those of each new run.
+	Conclusion string   `json:"conclusion,omitempty"`
+	Method     string   `json:"method"`
+	Columns    []string `json:"columns"`
+	Sides      []string `json:"sides"` // the benchmark's name for each column
 	// Ratios has the titles of further columns. They divide the first column by the second, the third by the fourth,
 	// and so on, and each follows its pair.
 	Ratios []string `json:"ratios,omitempty"`
@@ -109,10 +111,16 @@ type Row struct {
 	Headline string `json:"headline,omitempty"`
 	// Command is set for a row of the README's table, and measures it. All such rows must have the same columns.
 	Command string `json:"command,omitempty"`
-	// Lead is a paragraph for the beginning of the README, in which {} stands for the first value, and {share} for the
-	// percentage that this value is of the one in the row with the name Reference.
-	Lead      string `json:"lead,omitempty"`
-	Reference string `json:"reference,omitempty"`
+	// Lead is a paragraph for the beginning of the README, in which {} stands for the first value.
+	Lead string `json:"lead,omitempty"`
+	// Peer is set for a row of the table below that paragraph, which shows the first two values.
+	Peer *Peer `json:"peer,omitempty"`
+}
+
+// Peer describes a row that compares oncelog, in its first value, with another system, in its second.
+type Peer struct {
+	Name     string `json:"name"`     // of the other system
+	Workload string `json:"workload"` // replaces the name of the row, which is clear only in its own table
 }
 
 // Ratio has the median, the minimum and the maximum of the ratios of the rounds.
@@ -182,8 +190,8 @@ func (r *Results) CheckPublishable() error {
 			if !slices.ContainsFunc(row.Values, func(v *float64) bool { return v != nil }) {
 				return fmt.Errorf("the benchmark %s has not reported the figure %q; correct or delete its row", t.Benchmark, row.Figure)
 			}
-			if strings.Contains(row.Lead, "{share}") && t.share(&row) == "" {
-				return fmt.Errorf("the table %q has no value of %q for the README's first figure; correct its reference", t.Title, row.Reference)
+			if row.Peer != nil && (len(row.Values) < 2 || slices.Contains(row.Values[:2], nil)) {
+				return fmt.Errorf("the row %q lacks a value for the README's comparison with %s; correct or delete its peer", row.Name, row.Peer.Name)
 			}
 		}
 	}
