@@ -15,7 +15,9 @@ func TestConfigure_SameWorkAsReadme(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !regexp.MustCompile(`"command": "oncelog bench pipeline --bytes 1GiB",\s+"lead"`).Match(results) {
+	leads := regexp.MustCompile(`"figure": "pipeline: RunPipeline",.*"lead"`).Match(results)
+	measured := regexp.MustCompile(`"label": "pipeline", "commands": \["oncelog bench pipeline --bytes 1GiB --rounds \d+ --durability fsync"`).Match(results)
+	if !leads || !measured {
 		t.Fatal("the README's first figure has another command now; give its settings to the first workload")
 	}
 	want, err := bench.Config{Workload: bench.Pipeline, Bytes: 1 << 30}.Normalize()

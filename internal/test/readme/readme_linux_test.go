@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	readme = "../../../README.md"
+	readme          = "../../../README.md"
+	libraryTutorial = "../../../docs/getting-started/library.md"
 	// gitHost is the placeholder in the commands that depend on the library through a git URL.
 	gitHost = "git.example.com"
 )
@@ -25,21 +26,19 @@ var (
 	varying = regexp.MustCompile(`serves \S+ on \S+, ready in \S+ Acknowledged records survive (?:power loss|.* ends with the machine or container)\.`)
 )
 
-// TestReadme runs every command of the README, except the blocks of TestReadme_GitURL.
+// TestReadme runs every command of the README.
 func TestReadme(t *testing.T) {
 	s := newShell(t)
 	blocks, err := tutorial.Blocks(readme, "sh")
 	s.must(err)
 	var outputs []string
 	for _, block := range blocks {
-		switch {
-		case strings.Contains(block, gitHost):
-		case strings.HasPrefix(block, "go mod "):
-			s.depend(block)
-		default:
-			for line := range strings.Lines(block) {
-				outputs = append(outputs, s.run(line))
-			}
+		if strings.HasPrefix(block, "go mod ") {
+			s.depend(readme, block+"go run .")
+			continue
+		}
+		for line := range strings.Lines(block) {
+			outputs = append(outputs, s.run(line))
 		}
 	}
 	if !strings.HasPrefix(blocks[0], "make run ") {
@@ -91,13 +90,14 @@ func TestMake_ListsTargets(t *testing.T) {
 	}
 }
 
-// TestReadme_GitURL gets the library and the command from a local repository, which git uses in place of the README's host.
+// TestReadme_GitURL gets the library and the command with the commands of the library tutorial. Git uses a local
+// repository in place of the tutorial's host.
 func TestReadme_GitURL(t *testing.T) {
 	if !*full {
 		t.Skip("it fills a module cache of its own; run make test-readme")
 	}
 	s := newShell(t)
-	blocks, err := tutorial.Blocks(readme, "sh")
+	blocks, err := tutorial.Blocks(libraryTutorial, "sh")
 	s.must(err)
 	config := filepath.Join(t.TempDir(), "gitconfig")
 	s.must(os.WriteFile(config, []byte("[protocol]\nallow = never\n[protocol \"file\"]\nallow = always\n[url \"file://"+s.dir+"\"]\n"+
@@ -106,9 +106,9 @@ func TestReadme_GitURL(t *testing.T) {
 	s.env = append(s.env, "GIT_CONFIG_GLOBAL="+config, "GOMODCACHE="+t.TempDir(), "GOPROXY=file://"+env[0]+"/cache/download,"+env[1], "GOFLAGS=-modcacherw "+env[2])
 	blocks = slices.DeleteFunc(blocks, func(block string) bool { return !strings.Contains(block, gitHost) })
 	if len(blocks) != 2 {
-		t.Fatalf("the README has %d blocks with %s, want one for the library and one for the command", len(blocks), gitHost)
+		t.Fatalf("the tutorial has %d blocks with %s, want one for the library and one for the command", len(blocks), gitHost)
 	}
-	s.depend(blocks[0])
+	s.depend(libraryTutorial, blocks[0]+"go build\n./billing apples")
 
 	s.dir = t.TempDir()
 	if got := s.run(blocks[1] + `"$GOBIN/oncelog" version`); !strings.HasPrefix(got, "oncelog v") {
@@ -116,15 +116,15 @@ func TestReadme_GitURL(t *testing.T) {
 	}
 }
 
-// depend creates a module next to the clone, with the program of the library tutorial. It runs commands
-// that make the module depend on the library, and then the program.
-func (s shell) depend(commands string) {
+// depend creates a module next to the clone, with the first program of a page. The commands must make the
+// module depend on the library, and then run the program.
+func (s shell) depend(page, commands string) {
 	s.dir = filepath.Join(filepath.Dir(s.dir), "billing")
-	program, err := tutorial.Blocks(filepath.Join(s.checkout, "docs/getting-started/library.md"), "go")
+	program, err := tutorial.Blocks(page, "go")
 	s.must(err)
 	s.must(os.Mkdir(s.dir, 0o755))
 	s.must(os.WriteFile(filepath.Join(s.dir, "main.go"), []byte(program[0]), 0o644))
-	if got := s.run("go mod init billing\n" + commands + "go build\n./billing apples"); got != "bill for apples\n" {
+	if got := s.run("go mod init billing\n" + commands); got != "bill for apples\n" {
 		s.Errorf("the program prints %q", got)
 	}
 }

@@ -23,7 +23,8 @@ var full = flag.Bool("readme.full", false, "run the unshortened commands in a fr
 const inCheckout = `
 go() {
 	case $1 in
-	run) command go run -C "$CHECKOUT" -exec "env -C '$PWD'" "${@:2}" ;;
+	run) [[ $2 == . ]] && { command go "$@"; return; } # The reader's own module needs no clone.
+		command go run -C "$CHECKOUT" -exec "env -C '$PWD'" "${@:2}" ;;
 	install | doc) command go "$1" -C "$CHECKOUT" "${@:2}" ;;
 	*) command go "$@" ;;
 	esac
