@@ -67,6 +67,8 @@ func TestStandby_Shown(t *testing.T) {
 	s.write("rack.properties", "broker.rack=far\n")
 	s.serve(1, " --cluster 1=HOST:19191 --create-topics"+key)
 	s.want(0, "", "cluster status --wait --timeout 2m --server HOST:19091")
+	s.want(0, "every write needs both nodes", "cluster add 2=HOST:19192 --server HOST:19091")
+	s.want(0, "standby", "cluster role 2 standby --server HOST:19091")
 	s.want(0, "added", "cluster add 2=HOST:19192 --standby --server HOST:19091")
 	s.page(1, "metrics", `(?s)standby_lag_seconds\{node="2"\} \+Inf.*standby_ready\{node="2"\} 0`)
 	s.want(0, "the standby does not answer", "cluster status --wait --server HOST:19091")
@@ -97,6 +99,10 @@ func TestStandby_Shown(t *testing.T) {
 	s.serve(2, list+key+" --config DIR/timers.properties")
 	s.page(2, "ready", "^503 .*oncelog.timers")
 	s.page(2, "health", "^503 This standby is not ready")
+	s.stop(1, syscall.SIGTERM)
+	s.want(0, "is a voter, not a standby", "cluster failover DIR/n1"+key)
+	s.serve(1, " --cluster 1=HOST:19191"+key)
+	s.want(0, "", "cluster status --wait --timeout 2m --server HOST:19091")
 	s.want(0, "removed", "cluster remove 2 --server HOST:19091")
 }
 

@@ -20,7 +20,7 @@ import (
 func (n *Node) serveCopy(raw *stream, r request) error {
 	if r.Kind == kindBackup {
 		if err := n.Confirm(n.running); err != nil {
-			return raw.writeJSON(replyOf(fmt.Errorf("node %d may lack acknowledged records: %w", n.o.Node, err)))
+			return raw.writeJSON(replyOf(fmt.Errorf("node %d may lack acknowledged records: %w; if the cluster is lost, stop this node and back up its directory", n.o.Node, err)))
 		}
 	}
 	if err := n.checkStandbyCopy(r); err != nil {

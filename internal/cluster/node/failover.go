@@ -33,7 +33,8 @@ type FailoverOptions struct {
 // FailedOver describes a failover.
 type FailedOver struct {
 	Detached
-	Node int32
+	Node     int32
+	WasVoter bool
 	// Until is the time before which the store has all that was acknowledged. It is zero if that is unknown.
 	Until time.Time
 }
@@ -77,7 +78,8 @@ func (f *failover) run(ctx context.Context) error {
 	if err := f.readOld(); err != nil {
 		return err
 	}
-	f.Node, f.Until = f.old.Node, f.old.CurrentAt
+	me, _ := f.old.Members.ByNode(f.old.Node)
+	f.Node, f.WasVoter, f.Until = f.old.Node, me.Voter, f.old.CurrentAt
 	if err := f.askMembers(ctx); err != nil || f.o.OnlyCheck {
 		return err
 	}
@@ -117,7 +119,7 @@ func (f *failover) readOld() (err error) {
 	case len(f.old.Members.List) == 1 && me.Voter:
 		return fmt.Errorf("%w: the node is the only member of its cluster, as it is after a failover; start it", ErrRefused)
 	case !root.Manifest.IsMember():
-		return fmt.Errorf("%w: the directory is not that of a node which has joined a cluster", ErrRefused)
+		return fmt.Errorf("%w: the directory is not that of a node which has joined a cluster; check the path, use another standby, or restore the bucket or a backup", ErrRefused)
 	case f.old.Retired:
 		return fmt.Errorf("%w: another node has taken over already; keep this directory, which 'oncelog cluster detach' makes a plain store", ErrRefused)
 	case root.Checkpoints.Applied() == 0 && root.Flaws.Of(datadir.AppliedFile) == nil:

@@ -213,5 +213,5 @@ func (l *loop) join(g *protocol.Greeting, others []*protocol.Greeting, reasons [
 }
 
 func (l *loop) admission() string {
-	return fmt.Sprintf("`oncelog cluster add %d=%s`: the cluster has no such member", l.o.Node, l.o.Peers[l.o.Node])
+	return fmt.Sprintf("`oncelog cluster add %d=%s`, with --standby if it must not vote: the cluster has no such member", l.o.Node, l.o.Peers[l.o.Node])
 }

@@ -11,8 +11,8 @@ import (
 // only if the recorded address of a member answers, and names this cluster as a predecessor. It ignores such a greeting
 // from anywhere else, so a rehearsal on a clone of the standby's disk never stops the cluster.
 
-var errRetired = fmt.Errorf("%w: a standby has taken over from its cluster, so it never starts again. "+
-	"It may have newer records than that standby had: keep its directory, which 'oncelog cluster detach' makes a plain store", ErrRemoved)
+var errRetired = fmt.Errorf("%w: another node has taken over from its cluster by a failover, so it never starts again. "+
+	"It may have newer records than that node had: keep its directory, which 'oncelog cluster detach' makes a plain store", ErrRemoved)
 
 // retireIfSucceeded takes the answer to a greeting, or its refusal. The next turn saves the retirement, and stops the node.
 func (l *loop) retireIfSucceeded(address string, g *protocol.Greeting, err error) {

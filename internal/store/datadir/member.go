@@ -115,6 +115,7 @@ func RefuseMember(fsys vfs.FS, dir string, m *Manifest, writes bool) error {
 	case writes:
 		return fmt.Errorf("%w, and only its node may change it: start the node with its --cluster and --node flags. "+
 			"To get rid of damage, give it an empty directory while the other nodes are in sync, and keep this one until it has caught up. "+
+			"A standby takes over from a lost site with 'oncelog cluster failover'. "+
 			"To make this one a plain store for good: oncelog cluster detach %s", ErrMember, text.ShellWord(dir))
 	case !clean:
 		return fmt.Errorf("%w, which is running or was not stopped cleanly, so its partitions may lack records: "+

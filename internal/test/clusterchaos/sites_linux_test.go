@@ -226,7 +226,7 @@ func (l *siteLedger) loseSite(main, standby int) time.Duration {
 	case <-old.Ended():
 	case <-time.After(patience):
 	}
-	if old.Kill(); !strings.Contains(old.Output(), "a standby has taken over") {
+	if old.Kill(); !strings.Contains(old.Output(), "has taken over") {
 		l.Fatal("an old voter has not retired")
 	}
 	return took

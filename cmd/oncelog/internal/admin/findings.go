@@ -112,6 +112,8 @@ func (l *findingList) addCluster(s *cluster.Status) {
 	for _, m := range s.Standbys {
 		if m.Node == s.Node { // The voters report the state of the main site.
 			l.add(m.Problem != "", finding{levelDown, "This standby is not ready", capitalized(m.Problem) + ".", "standbys"})
+			l.add(m.Problem == "" && s.Leader < 0, finding{levelWarning, "This standby reaches no leader",
+				"It falls behind if the main site takes writes. Check the link and the voters.", "standbys"})
 			return
 		}
 	}

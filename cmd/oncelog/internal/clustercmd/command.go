@@ -137,6 +137,11 @@ func (o *operator) add(ctx context.Context) error {
 			}
 		}
 		fmt.Fprintf(o.Stderr, "oncelog: start it with --node %d --cluster %s\n", o.node, strings.Join(list, ","))
+		isStandby := o.standby || slices.ContainsFunc(o.status.Standbys, func(m cluster.StandbyStatus) bool { return m.Node == o.node })
+		if !isStandby && len(list) == 2 {
+			ui.Note(o.Stderr, "node %d will vote, so every write needs both nodes until you add a third one. "+
+				"For a node at a second site, run 'oncelog cluster role %[1]d standby' before you start it", o.node)
+		}
 	}
 	return o.done("added", err)
 }

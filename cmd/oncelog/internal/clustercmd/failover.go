@@ -58,10 +58,15 @@ func (f *failover) run(ctx context.Context, dir string) error {
 	if result.RolledBack {
 		ui.Note(f.Stderr, "%s", DescribeRollback(dir))
 	}
-	if f.mainIsLost {
+	switch {
+	case f.mainIsLost:
 		ui.Note(f.Stderr, "start node %d with its usual command line, and move the clients to it. "+
 			"It has the only copy until you add two nodes with 'oncelog cluster add'", result.Node)
-	} else {
+	case result.WasVoter:
+		ui.Note(f.Stderr, "node %d is a voter, not a standby, and nothing was changed. If its cluster is only stopped, start it instead. "+
+			"With --main-is-lost, this node takes over, the records that it lacks are given up, "+
+			"and all other nodes, including the standbys, stop for good once they reach it", result.Node)
+	default:
 		ui.Note(f.Stderr, "no voter answers, and nothing was changed. With --main-is-lost, node %d takes over, "+
 			"the records that it lacks are given up, and the main site stops for good once it reaches this node", result.Node)
 	}

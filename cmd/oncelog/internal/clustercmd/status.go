@@ -26,7 +26,8 @@ const (
 	askPause  = 100 * time.Millisecond // of --wait
 )
 
-var errAlone = errors.New("the broker is no node of a cluster: it was started without --cluster, or is not oncelog")
+var errAlone = errors.New("the broker is no node of a cluster: it was started without --cluster, or is not oncelog. " +
+	"To make it the first node of a cluster, restart it with --node 1 --cluster 1=HOST:PORT")
 
 var errSilent = errors.New("no answer in time (--timeout)")
 

@@ -260,7 +260,7 @@ not measure (wrong usage included), 3 stopped by Ctrl-C or SIGTERM.`
 const filesExamples = `  oncelog bench workload orders.yaml
   oncelog bench workload orders.yaml --server localhost:9092 --transaction 100
 
-  # the latency of one workload beside another
+  # the latency of two workloads that run together
   oncelog bench workload orders.yaml backfill.yaml --together
 
   # latency at three rates, as a web page
