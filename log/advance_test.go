@@ -1,6 +1,7 @@
 package log
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -12,6 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/partition/loghost"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -235,4 +238,384 @@ func TestAdvance_EndsWithItsLog(t *testing.T) {
 			t.Error("the files have changed after the log was abandoned")
 		}
 	})
+}
+
+var vfsNone = vfs.CrashOptions{}
+
+// fill appends plain batches until the disk is full. With maintained it runs the work of the
+// workers in between.
+func (m *machine) fill(maintained bool) (appended int) {
+	m.t.Helper()
+	for {
+		b := m.data(-1, 2, false)
+		stored := batch.Batch(append([]byte(nil), b...))
+		stored.Stamp(m.end(), m.epoch)
+		a, err := m.l.Append(m.t.Context(), b, AppendOptions{})
+		if errors.Is(err, ErrNoSpace) {
+			return appended
+		}
+		m.ok(err)
+		if a.BaseOffset != m.end() {
+			m.t.Errorf("appended at %d, want %d", a.BaseOffset, m.end())
+		}
+		m.batches = append(m.batches, stored)
+		m.must, m.mustKill = len(m.batches), len(m.batches)
+		if maintained && appended%5 == 0 {
+			if err := m.maintain(); err != nil && !errors.Is(err, ErrNoSpace) {
+				m.t.Fatal(err)
+			}
+		}
+		if appended++; appended > 1<<16 {
+			m.t.Fatal("the disk does not get full")
+		}
+	}
+}
+
+// TestAppend_FullDisk fills the disk. Appends must be refused with a typed error and one event
+// per shortage. Appends are not disabled, reads and markers still work, deleting records frees
+// space, and then appends work again.
+func TestAppend_FullDisk(t *testing.T) {
+	sample.Slow(t)
+	for _, segmentBytes := range []int64{3000, 20_000, 1 << 20} {
+		for _, maintained := range []bool{true, false} {
+			m := newMachine(t, Config{SegmentBytes: segmentBytes, IndexIntervalBytes: 500})
+			m.ok(m.appendMany(8)) // leaves a transaction of producer 22 ongoing
+			open := batch.Producer{ID: 22}
+			if len(m.l.Ongoing()) != 2 {
+				t.Fatalf("open: %+v", m.l.Ongoing())
+			}
+			m.mem.SetCapacity(m.mem.Used() + 300<<10)
+			for shortage := 1; shortage <= 3; shortage++ {
+				for range 3 {
+					m.fill(maintained)
+				}
+				if m.l.Failed() != nil {
+					t.Fatalf("a full disk latched the log: %v", m.l.Failed())
+				}
+				if n := len(m.eventsOf(EventNoSpace)); n != shortage && !maintained {
+					t.Errorf("%d events for %d shortages", n, shortage)
+				}
+				if m.l.Metrics().NoSpace < 3 {
+					t.Errorf("%d refusals counted", m.l.Metrics().NoSpace)
+				}
+				m.compare()
+				// Transactions can end.
+				e := batch.Marker{Producer: open, CoordinatorEpoch: 1, Timestamp: epoch2023}
+				if len(m.l.Ongoing()) > 0 {
+					for _, id := range []int64{22, 21} {
+						e.Producer.ID = id
+						_, err := m.l.AppendMarker(t.Context(), e, MarkerOptions{})
+						m.ok(err)
+						b := batch.Batch(batch.AppendMarker(nil, e))
+						b.Stamp(m.end(), m.epoch)
+						m.batches = append(m.batches, b)
+					}
+					if f := m.l.Frontiers(); f.LastStable != f.LogEnd {
+						t.Errorf("after the markers: %+v", f)
+					}
+				}
+				m.compare()
+				if _, err := m.l.Checkpoint(t.Context()); err != nil && !errors.Is(err, ErrNoSpace) {
+					t.Errorf("checkpoint: %v", err)
+				}
+				if segmentBytes < 1<<20 && maintained {
+					// The points are recorded on another device.
+					m.l.o.host.Checkpoints = &recorder{}
+					m.start[1] = m.end()
+					start, err := m.l.DeleteRecords(t.Context(), m.end()-20)
+					m.ok(err)
+					m.start = [2]int64{start, start}
+				} else {
+					m.mem.SetCapacity(m.mem.Used() + 100<<10)
+				}
+				if n := m.fill(maintained); n == 0 {
+					t.Error("appends do not resume")
+				}
+				m.compare()
+			}
+			m.mem.SetCapacity(m.mem.Used() + 1<<20)
+			m.l.o.host.Checkpoints = m
+			m.ok(m.appendMany(3))
+			m.compare()
+			m.ok(m.close())
+			m.sound(true)
+			m.ok(m.open())
+			m.compare()
+			if t.Failed() {
+				t.Fatalf("segments of %d bytes, maintained %v", segmentBytes, maintained)
+			}
+		}
+	}
+}
+
+// TestRecover_FullDisk crashes on a full disk. Recovery must need no more space than there is,
+// or return an error and work later.
+func TestRecover_FullDisk(t *testing.T) {
+	for capacity := int64(64 << 10); capacity < 128<<10; capacity += 4 << 10 {
+		m := newMachine(t, Config{SegmentBytes: 9000, IndexIntervalBytes: 500})
+		m.ok(m.appendMany(5))
+		m.mem.SetCapacity(m.mem.Used() + capacity)
+		m.fill(false)
+		m.kill()
+		if err := m.open(); err != nil {
+			if !errors.Is(err, ErrNoSpace) && !errors.Is(err, syscall.ENOSPC) {
+				t.Fatalf("capacity %d: %v", capacity, err)
+			}
+			m.mem.SetCapacity(m.mem.Used() + 1<<20)
+			m.ok(m.open())
+		}
+		m.compare()
+		m.mem.SetCapacity(m.mem.Used() + 1<<20)
+		m.goOn()
+	}
+}
+
+// TestAppendMarker_FullSegment checks that a marker extends a full segment beyond its maximum
+// size if there is no space for a new one, and that the log rolls once there is space.
+func TestAppendMarker_FullSegment(t *testing.T) {
+	one := len(transactional(batch.Producer{ID: 1}, 0, 1))
+	m := newMachine(t, Config{SegmentBytes: int64(3*one + 20)})
+	for i := range int64(3) {
+		p := batch.Producer{ID: i}
+		g, _, err := m.l.Guard(p, 0, false)
+		m.ok(err)
+		_, err = m.l.Append(t.Context(), transactional(p, 0, 1), AppendOptions{Guard: g})
+		m.ok(err)
+	}
+	m.mem.SetCapacity(m.mem.Used())
+	if _, err := m.l.Append(t.Context(), plain(1, "late"), AppendOptions{}); !errors.Is(err, ErrNoSpace) {
+		t.Errorf("append: %v", err)
+	}
+	for i := range int64(3) {
+		_, err := m.l.AppendMarker(t.Context(), batch.Marker{Producer: batch.Producer{ID: i}}, MarkerOptions{})
+		m.ok(err)
+	}
+	if got := bases(m.l); len(got) != 1 {
+		t.Errorf("segments %v", got)
+	}
+	m.mem.SetCapacity(m.mem.Used() + 1<<20)
+	_, err := m.l.Append(t.Context(), plain(1, "late"), AppendOptions{})
+	m.ok(err)
+	if got := bases(m.l); len(got) != 2 || got[1] != 6 {
+		t.Errorf("segments %v", got)
+	}
+	m.kill()
+	m.ok(m.open())
+	if f := m.l.Frontiers(); f != (Frontiers{0, 7, 7, 7, 7}) {
+		t.Errorf("%+v", f)
+	}
+}
+
+// TestRecover_ReservesSpaceForMarkers checks that a transaction that was ongoing when the log
+// was closed can end on a disk that became full since.
+func TestRecover_ReservesSpaceForMarkers(t *testing.T) {
+	m := newMachine(t, Config{SegmentBytes: 1 << 20})
+	m.ok(m.appendMany(8))
+	m.ok(m.close())
+	m.ok(m.open())
+	m.mem.SetCapacity(m.mem.Used())
+	m.fill(false)
+	for _, id := range []int64{22, 21} {
+		if _, err := m.l.AppendMarker(t.Context(), batch.Marker{Producer: batch.Producer{ID: id}}, MarkerOptions{}); err != nil {
+			t.Errorf("marker: %v", err)
+		}
+	}
+}
+
+// TestFlush_NoSpaceIsFailure checks that a sync that fails for lack of space disables appends.
+func TestFlush_NoSpaceIsFailure(t *testing.T) {
+	m := newMachine(t, small)
+	m.ok(m.appendMany(5))
+	m.fs.SetPlan(faultfs.FailNth(0, syscall.ENOSPC, faultfs.Sync))
+	if err := m.append(); !errors.Is(err, ErrLatched) {
+		t.Errorf("append: %v", err)
+	}
+	if _, err := m.l.Append(t.Context(), plain(1, "late"), AppendOptions{}); !errors.Is(err, ErrLatched) {
+		t.Errorf("next append: %v", err)
+	}
+}
+
+// hangingAllocation blocks the allocations of segment files until it is released.
+type hangingAllocation struct {
+	entered, released chan struct{}
+	release           func()
+}
+
+// hangAllocations makes all later allocations of segment files block.
+func hangAllocations(t *testing.T, fsys *faultfs.FS) *hangingAllocation {
+	h := &hangingAllocation{entered: make(chan struct{}), released: make(chan struct{})}
+	h.release = sync.OnceFunc(func() { close(h.released) })
+	t.Cleanup(h.release)
+	enter := sync.OnceFunc(func() { close(h.entered) })
+	fsys.SetPlan(faultfs.Plan{Hook: func(op faultfs.Op) error {
+		if op.Kind == faultfs.Allocate && strings.HasSuffix(op.Name, ".log") {
+			enter()
+			<-h.released
+		}
+		return nil
+	}})
+	return h
+}
+
+// newHangingBed returns a log with a journal on a file system that can get a plan.
+func newHangingBed(t *testing.T, c Config) (*bed, *faultfs.FS) {
+	b := newDirectBed(t, c)
+	fsys := faultfs.New(b.fs, faultfs.Plan{})
+	b.o.FS = fsys
+	b.backBy(newRoom(t, b.fs, 32<<20, 8<<20, false))
+	return b, fsys
+}
+
+// unbufferedBytes is the size of a value that a journal of 8 MiB does not take, so that its append syncs it in the segment.
+const unbufferedBytes = 1023 << 10
+
+func valueOf(size int) batch.Batch { return plain(1, strings.Repeat("x", size)) }
+
+func TestAppend_ContinuesWhileAnotherAllocates(t *testing.T) {
+	for _, level := range []Durability{DurabilityFsync, DurabilityOS} {
+		t.Run(level.String(), func(t *testing.T) {
+			b, fsys := newHangingBed(t, Config{Durability: level})
+			b.append(valueOf(10))
+			hang := hangAllocations(t, fsys)
+			ctx, cancel := context.WithCancel(t.Context())
+			result := make(chan error)
+			go func() {
+				_, err := b.l.Append(ctx, valueOf(100<<10), AppendOptions{})
+				result <- err
+			}()
+			<-hang.entered
+			if !b.l.appendMu.TryLock() {
+				t.Fatal("the append lock is held during an allocation")
+			}
+			b.l.appendMu.Unlock()
+			if a := b.append(valueOf(10)); a.BaseOffset != 1 {
+				t.Errorf("an append that has room got offset %d, want 1", a.BaseOffset)
+			}
+			cancel()
+			if err := <-result; !errors.Is(err, context.Canceled) || errors.Is(err, ErrOutcomeUnknown) {
+				t.Errorf("the append that allocates returned %v, want a refusal by its context", err)
+			}
+			hang.release()
+			if a := b.append(valueOf(100 << 10)); a.BaseOffset != 2 {
+				t.Errorf("the repeated append got offset %d, want 2", a.BaseOffset)
+			}
+		})
+	}
+}
+
+// TestExtend_AfterSegmentEnded lets an append that lacks room continue only after its segment has
+// ended. Zeros behind the last batch would be damage then.
+func TestExtend_AfterSegmentEnded(t *testing.T) {
+	for name, end := range map[string]func(*testing.T, *Log) error{
+		"sealed":    func(_ *testing.T, l *Log) error { return errors.Join(l.Roll(), l.maintain()) },
+		"closed":    func(t *testing.T, l *Log) error { _, err := l.Close(t.Context()); return err },
+		"abandoned": func(_ *testing.T, l *Log) error { return l.Abandon() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newDirectBed(t, Config{})
+			stored := valueOf(10)
+			b.append(stored)
+			b.reopen() // an untouched log is closed without trimming
+			lacking := b.l.active
+			succeed(t, end(t, b.l))
+			if err := b.l.extend(lacking, 1<<20); err != nil && !errors.Is(err, segment.ErrGone) {
+				t.Fatal(err)
+			}
+			info, err := b.fs.Stat(lacking.Path(segment.KindLog))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if info.Size() != int64(len(stored)) {
+				t.Errorf("the segment has %d bytes, want %d", info.Size(), len(stored))
+			}
+		})
+	}
+}
+
+func TestAppend_LargeSegmentGrowsInBackground(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const limit = 24 << 20
+		b, fsys := newHangingBed(t, Config{SegmentBytes: limit})
+		large := valueOf(512 << 10)
+		appendUntil := func(size int64) {
+			for b.l.active.Size() < size {
+				b.append(large)
+				synctest.Wait()
+			}
+		}
+		appendUntil(10 << 20)
+		hang := hangAllocations(t, fsys)
+		appendUntil(15 << 20) // the bubble reports a deadlock if an append allocates
+		select {
+		case <-hang.entered:
+		case <-time.After(time.Minute):
+			t.Fatal("the segment was not extended before it ran out of room")
+		}
+		hang.release()
+		synctest.Wait()
+		hang = hangAllocations(t, fsys)
+		appendUntil(limit - 1<<20)
+		for range 4 { // the roll finds a prepared file
+			b.append(large)
+		}
+		if b.l.active.Base == 0 {
+			t.Error("the segment was not rolled")
+		}
+		hang.release()
+	})
+}
+
+// TestRoom_EndsWhileItRunsOut begins and ends shortages concurrently. The channel of Short must be closed
+// exactly during a shortage.
+func TestRoom_EndsWhileItRunsOut(t *testing.T) {
+	var r loghost.Room
+	r.Keep(struct{ loghost.Keeper }{})
+	for range 100 {
+		var group sync.WaitGroup
+		for _, change := range []func(){r.RunOut, r.End, r.RunOut, r.End} {
+			group.Go(func() {
+				for range 5000 {
+					change()
+				}
+			})
+		}
+		group.Wait()
+		closed := false
+		select {
+		case <-r.Short():
+			closed = true
+		default:
+		}
+		if closed != r.IsShort() {
+			t.Fatalf("the channel is closed: %t, but there is a shortage: %t", closed, r.IsShort())
+		}
+	}
+}
+
+// Every record is durable, so a disk without space for derived files is no reason for Close to fail.
+func TestClose_OnFullDisk(t *testing.T) {
+	for _, hasFiles := range []bool{false, true} {
+		eachOpener(t, func(t *lone) {
+			t.config.IndexIntervalBytes = 1
+			disk := faultfs.New(t.mem, faultfs.Plan{})
+			l, err := t.opener("d", Options{FS: disk, Config: t.config, Workers: ManualWorkers()})
+			t.ok(err)
+			if hasFiles {
+				_, err = t.fill(l, 15).Checkpoint(t.Context())
+				t.ok(err)
+			}
+			t.fill(l, 35)
+			disk.SetPlan(faultfs.Plan{Hook: func(op faultfs.Op) error {
+				isDerived := strings.HasSuffix(op.Name, ".tmp") || strings.HasSuffix(op.Name, "index")
+				if op.Kind == faultfs.Write && isDerived {
+					return syscall.ENOSPC
+				}
+				return nil
+			}})
+			t.close(l)
+			t.losePower()
+			t.close(t.want(t.open(), 0, 35))
+			t.ok(t.want(t.open(), 0, 35).Check(t.Context()))
+		})
+	}
 }

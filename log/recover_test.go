@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
@@ -467,5 +468,78 @@ func TestLoad_IndexesBeyondEnd(t *testing.T) {
 		m.ok(err)
 		m.compare()
 		m.goOn()
+	}
+}
+
+// An empty segment whose base offset is inside the log can be left by a failed roll if a crash
+// restores its directory entry. Recovery must remove only that one, even if the segment before
+// it ends with unwritten space.
+func TestRecover_LeftoverSegment(t *testing.T) {
+	for _, own := range []bool{true, false} {
+		for name, content := range map[string][]byte{"empty": nil, "zeros": make([]byte, 900)} {
+			for _, before := range []int{0, 300} {
+				m := newMachine(t, small)
+				m.ok(m.appendMany(8))
+				m.ok(m.checkpoint())
+				m.ok(m.appendMany(30))
+				m.kill()
+				m.o.host.OwnOnly = own
+				segments := m.names(".log")
+				if len(segments) < 4 {
+					t.Fatalf("%d segments", len(segments))
+				}
+				first, _ := segment.ParseName(segments[2])
+				left := segment.FileName(first.Offset-1, segment.KindLog)
+				if slices.Contains(segments, left) {
+					t.Fatalf("%s is a segment", left)
+				}
+				m.write(left, content)
+				m.write(segments[1], append(m.read(segments[1]), make([]byte, before)...))
+				m.must = len(m.batches)
+
+				r := m.verifyAsLeft()
+				for _, f := range r.Findings {
+					if f.Severity != SeverityNote {
+						t.Errorf("%s, %d zeros before: %+v", name, before, f)
+					}
+				}
+				if !slices.ContainsFunc(r.Findings, func(f Finding) bool { return strings.HasSuffix(f.File, left) }) {
+					t.Errorf("%s is not reported: %+v", left, r.Findings)
+				}
+				m.ok(m.open())
+				m.compare()
+				if slices.Contains(m.names(".log"), left) || len(m.names(".cut")) > 0 {
+					t.Errorf("%s, %d zeros before: left are %v", name, before, m.names(""))
+				}
+				m.goOn()
+			}
+		}
+	}
+}
+
+// checkSecondStart opens what a kill leaves after the first start, which returned the error first.
+// A log that was refused must be refused for the same reason. A log whose tail was cut must keep its
+// offsets and its batches.
+func (m *machine) checkSecondStart(first error) {
+	m.t.Helper()
+	again := m.on(m.mem.KillClone())
+	again.mem.SetCapacity(0)
+	second := again.openOnce()
+	if second == nil {
+		defer func() { m.ok(again.l.Abandon()) }()
+	}
+	if first != nil || second != nil {
+		if first == nil || second == nil || first.Error() != second.Error() {
+			m.t.Fatalf("the first start returns %v, and the second one %v", first, second)
+		}
+		return
+	}
+	if was, now := m.l.Frontiers(), again.l.Frontiers(); was.LogStart != now.LogStart || was.LogEnd != now.LogEnd {
+		m.t.Fatalf("the first start has the offsets %+v, and the second one %+v", was, now)
+	}
+	for _, name := range m.names(".log") {
+		if !bytes.Equal(bytes.TrimRight(m.read(name), "\x00"), bytes.TrimRight(again.read(name), "\x00")) {
+			m.t.Fatalf("the second start has changed the batches of %s", name)
+		}
 	}
 }

@@ -4,13 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"math/rand/v2"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -394,4 +399,217 @@ func TestRetain_BeginsNothingAfterContextEnds(t *testing.T) {
 	if removed, err := b.l.Retain(t.Context()); removed != 1 || err != nil {
 		t.Errorf("the next call returns %d, %v", removed, err)
 	}
+}
+
+// A log with the default segment size of 1 GiB serves as a queue on a small disk.
+func TestDeleteRecords_SpaceFollowsRecords(t *testing.T) {
+	for _, kept := range []int64{0, 1, 10} {
+		mem := vfs.NewMem()
+		mem.SetCapacity(4 << 20)
+		l := openWAL(t, mem, Config{})
+		for range 200 {
+			appendDrafts(t, l, 1, strings.Repeat("a", 50<<10))
+			succeed(t, second(l.DeleteRecords(t.Context(), max(l.Frontiers().LogEnd-kept, 0))))
+			l.o.Workers.Run()
+		}
+	}
+}
+
+func TestRetain_FreesSmallDeletedSegment(t *testing.T) {
+	l := openWAL(t, vfs.NewMem(), Config{})
+	appendDrafts(t, l, 3, "value")
+	succeed(t, second(l.DeleteRecords(t.Context(), 3)))
+	succeed(t, second(l.Retain(t.Context())))
+	for s := range l.Segments() {
+		if s.Bytes > 0 {
+			t.Errorf("the log still has %+v", s)
+		}
+	}
+}
+
+// fillUp appends until the disk is full.
+func fillUp(t *testing.T, l *Log) {
+	t.Helper()
+	for {
+		_, err := l.AppendRecords(t.Context(), drafts(4, strings.Repeat("a", 1000)), AppendOptions{})
+		if errors.Is(err, ErrNoSpace) {
+			return
+		}
+		succeed(t, err)
+	}
+}
+
+// Another program takes every free block before each step. The log still opens, reads and deletes.
+func TestFullDisk_OpensReadsAndDeletes(t *testing.T) {
+	sample.Slow(t)
+	const capacity = 1 << 20
+	for seed := range uint64(60) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			ctx, random, mem := t.Context(), rand.New(rand.NewPCG(seed, 0)), vfs.NewMem()
+			config := Config{SegmentBytes: []int64{0, 200 << 10}[seed%2], Durability: []Durability{DurabilityFsync, DurabilityOS}[seed/2%2]}
+			mem.SetCapacity(capacity)
+			l := openWAL(t, mem, config)
+			if random.IntN(2) == 0 {
+				appendDrafts(t, l, 1, "value")
+				succeed(t, second(l.Checkpoint(ctx)))
+			}
+			fillUp(t, l)
+			succeed(t, l.Sync(ctx))
+			for range 6 {
+				mem.SetCapacity(mem.Used())
+				want := l.Frontiers()
+				step := random.IntN(4)
+				t.Log("step", step)
+				switch step {
+				case 0:
+					want.LogStart += random.Int64N(1 + (want.LogEnd-want.LogStart)/2)
+					succeed(t, second(l.DeleteRecords(ctx, want.LogStart)))
+				case 1:
+					if err := l.Rewind(ctx, want.LogEnd-2); !isTemporary(err) {
+						succeed(t, err)
+						want.LogEnd -= 2
+					}
+				case 2:
+					succeed(t, second(l.Close(ctx)))
+					mem.SetCapacity(mem.Used())
+					l = openWAL(t, mem, config)
+				case 3:
+					mem = mem.CrashClone(vfs.CrashOptions{})
+					mem.SetCapacity(mem.Used())
+					l = openWAL(t, mem, config)
+				}
+				if got := l.Frontiers(); got.LogStart != want.LogStart || got.LogEnd != want.LogEnd {
+					t.Fatalf("the frontiers are %+v, want %+v", got, want)
+				}
+				succeed(t, second(l.ReadRecord(want.LogStart, nil)))
+			}
+			mem.SetCapacity(mem.Used())
+			if random.IntN(2) == 0 {
+				succeed(t, l.Reset(ctx, 7))
+			} else {
+				succeed(t, second(l.DeleteRecords(ctx, -1)))
+				succeed(t, second(l.Retain(ctx)))
+			}
+			if used := mem.Used(); used > 64<<10 {
+				t.Errorf("a log without records takes %d bytes", used)
+			}
+			succeed(t, second(l.AppendRecords(ctx, drafts(1, "value"), AppendOptions{})))
+			succeed(t, l.Check(ctx))
+		})
+	}
+}
+
+// TestRetain_OngoingTransaction checks that retention keeps the records of an ongoing
+// transaction, whatever their age and size, so that it is complete when it is committed.
+func TestRetain_OngoingTransaction(t *testing.T) {
+	for name, c := range map[string]Config{
+		"age":  {SegmentBytes: 400, Delete: true, RetentionAge: time.Second},
+		"size": {SegmentBytes: 400, Delete: true, RetentionBytes: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBed(t, c)
+			p := batch.Producer{ID: 1}
+			old := func(o batch.BuilderOptions) batch.Batch {
+				var w batch.Builder
+				w.Reset(nil, o)
+				w.Add(0, nil, make([]byte, 200)) // with timestamps of 1970
+				v, err := w.Finish()
+				if err != nil {
+					t.Fatal(err)
+				}
+				return v
+			}
+			o := batch.Plain
+			o.Producer, o.Transactional = p, true
+			for range 4 {
+				b.append(old(batch.Plain)) // 0–3
+			}
+			for i := range int32(4) {
+				o.BaseSequence = i
+				b.append(old(o)) // 4–7
+			}
+			if _, err := b.l.Retain(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			if f := b.l.Frontiers(); f.LogStart == 0 || f.LogStart > 4 {
+				t.Errorf("log start %d while a transaction is open since 4", f.LogStart)
+			}
+			b.mark(p, true)
+			if got := b.read(4, ReadOptions{Isolation: ReadCommitted}); !slices.Equal(got, []int64{4, 5, 6, 7, 8}) {
+				t.Errorf("after the commit: batches at %v", got)
+			}
+			if _, err := b.l.Retain(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			if f := b.l.Frontiers(); f.LogStart <= 4 {
+				t.Errorf("log start %d after the commit", f.LogStart)
+			}
+		})
+	}
+}
+
+// TestDeleteRecords_OngoingTransaction checks that records of an ongoing transaction can be
+// deleted up to the high watermark, as in Kafka, and that an event reports it.
+func TestDeleteRecords_OngoingTransaction(t *testing.T) {
+	b := newDirectBed(t, Config{})                       // it collects events
+	b.append(plain(2, "a"))                              // 0, 1
+	b.append(transactional(batch.Producer{ID: 1}, 0, 2)) // 2, 3
+	b.append(transactional(batch.Producer{ID: 2}, 0, 2)) // 4, 5
+	for _, offset := range []int64{2, 5} {
+		if _, err := b.l.DeleteRecords(t.Context(), offset); err != nil {
+			t.Fatal(err)
+		}
+	}
+	cut := slices.DeleteFunc(slices.Clone(b.events), func(e Event) bool { return e.Kind != EventTransactionCut })
+	if len(cut) != 1 || cut[0].From != 2 || cut[0].To != 5 || cut[0].Count != 2 {
+		t.Errorf("events %+v", cut)
+	}
+}
+
+// timelessFS refuses to set the time of a file, and counts the attempts.
+type timelessFS struct {
+	vfs.Wrapper
+	refused *int
+}
+
+type timelessFile struct {
+	vfs.FileWrapper
+	refused *int
+}
+
+func (w timelessFS) OpenFile(name string, flag int, mode fs.FileMode) (vfs.File, error) {
+	f, err := w.FS.OpenFile(name, flag, mode)
+	if err != nil {
+		return nil, err
+	}
+	return timelessFile{vfs.FileWrapper{File: f}, w.refused}, nil
+}
+
+func (f timelessFile) SetModified(time.Time) error {
+	*f.refused++
+	return syscall.EACCES
+}
+
+func TestRestoreModified_RefusalFailsNothing(t *testing.T) {
+	mem, refused := vfs.NewMem(), 0
+	files := timelessFS{vfs.Wrapper{FS: mem}, &refused}
+	survives := func(step string, err error) {
+		t.Helper()
+		if err != nil || refused == 0 {
+			t.Fatalf("%s returns %v after %d refusals", step, err, refused)
+		}
+		refused = 0
+	}
+	l, err := Open("d", Options{FS: files})
+	succeed(t, err)
+	succeed(t, second(l.Append(t.Context(), numbered(0), AppendOptions{})))
+	survives("Close", second(l.Close(t.Context())))
+
+	l, err = Open("d", Options{FS: files})
+	survives("Open", err)
+	succeed(t, l.Abandon())
+
+	cleaned, err := segment.CreateCleaned(&segment.Environment{FS: files, Dir: "d"}, 0, 4096)
+	succeed(t, err)
+	survives("a compaction", cleaned.Finish(time.Now()))
 }

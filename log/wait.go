@@ -3,6 +3,8 @@ package log
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
@@ -101,4 +103,68 @@ func (l *Log) stalledOn(now time.Duration) (on storage.WaitsFor, since time.Dura
 		on = storage.WaitsForRoom
 	}
 	return on, since
+}
+
+// finish runs an operation that waits for the disk. If ctx ends first, the operation
+// continues in the background and finish returns ErrOutcomeUnknown.
+func (l *Log) finish(ctx context.Context, do func() error) error {
+	done, err := l.run(ctx, do)
+	if !done {
+		return fmt.Errorf("%w: the operation continues in the background: %w", ErrOutcomeUnknown, err)
+	}
+	return err
+}
+
+// run is wait.Run. If the workers are run manually, do runs on this goroutine, so that a
+// simulation is deterministic.
+func (l *Log) run(ctx context.Context, do func() error) (done bool, err error) {
+	if l.o.Workers.isManual() {
+		return true, do()
+	}
+	return wait.Run(ctx, do)
+}
+
+// finished does the same as finish for an operation with a result. It returns the zero value if
+// the operation continues in the background.
+func finished[T any](ctx context.Context, l *Log, do func() (T, error)) (T, error) {
+	result := new(T) // written by the operation, which may still run after finished returned
+	var none T
+	done, err := l.run(ctx, func() (err error) {
+		*result, err = do()
+		return err
+	})
+	if !done {
+		return none, fmt.Errorf("%w: the operation continues in the background: %w", ErrOutcomeUnknown, err)
+	}
+	return *result, err
+}
+
+// Watch reports the next change of a frontier by sending a number to a channel. A reader of many
+// logs gives each log its own number, and reads only the logs whose numbers arrive. The zero
+// value is ready to use. A Watch can be started again after its number was received, and
+// allocates nothing in steady state.
+type Watch struct {
+	log    atomic.Pointer[Log]
+	waiter frontier.Waiter
+}
+
+// Start sends id to changed once: when a frontier of l differs from seen, or when l is closed,
+// fails or is truncated. That can happen before Start returns. A log that failed before Start
+// sends nothing for that. The channel must have capacity
+// for all watches that use it, because a number that does not fit is lost.
+func (w *Watch) Start(l *Log, f Frontier, seen int64, changed chan<- int, id int) {
+	w.Stop()
+	w.waiter = frontier.Waiter{Kind: frontier.Kind(f), Offset: seen + 1, Changed: changed, ID: id}
+	w.log.Store(l)
+	l.front.Add(&w.waiter)
+	if (l.Frontiers().Of(f) != seen || l.life.is(stageClosed)) && l.front.Remove(&w.waiter) {
+		w.waiter.Notify()
+	}
+}
+
+// Stop ends the watch. Its number is not sent after Stop returns.
+func (w *Watch) Stop() {
+	if l := w.log.Swap(nil); l != nil {
+		l.front.Remove(&w.waiter)
+	}
 }

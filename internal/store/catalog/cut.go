@@ -57,7 +57,7 @@ type CutPartition struct {
 	copy loghost.Copy // nil after Release
 }
 
-// CutFiles reads the parts of a partition as of a Cut. See log/copy_send.go.
+// CutFiles reads the parts of a partition as of a Cut. See log/copy.go.
 type CutFiles interface {
 	Segments(from int64) ([]*segment.Segment, error)
 	Acquire(*segment.Segment) (*segment.Handle, error)

@@ -7,7 +7,7 @@
 // consist of hunks:
 //
 //	# This is a comment.
-//	@@ log/gaps.go
+//	@@ log/read.go
 //	-	if from >= next {
 //	+	if from >= next || plant.Is(plant.GapPassed) {
 //	 		return nil
