@@ -6,15 +6,19 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"net"
 	"os"
+	"runtime"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // withEachConnection runs a test twice, with a broker that has the topic "orders" and a connection to it.
@@ -228,4 +232,84 @@ func TestParting_AcksThenNone(t *testing.T) {
 			c.hangUp()
 		})
 	})
+}
+
+// deadlineConn records the read deadlines of a connection.
+type deadlineConn struct {
+	net.Conn
+	deadline time.Time
+	changes  int
+}
+
+func (c *deadlineConn) SetReadDeadline(t time.Time) error {
+	c.deadline = t
+	c.changes++
+	return nil
+}
+
+func TestReadWithin_MovesTheDeadlineRarely(t *testing.T) {
+	socket := &deadlineConn{}
+	c := &conn{broker: limited(t, Options{}), net: socket}
+	const long, short = 1000 * time.Hour, time.Second
+	for i, limit := range []time.Duration{long, long, long, short, short, long} {
+		time.Sleep(2 * time.Millisecond)
+		before := time.Now()
+		if err := c.readWithin(limit); err != nil {
+			t.Fatal(err)
+		}
+		if socket.deadline.Sub(before) < limit || time.Until(socket.deadline) > limit+limit/1000 {
+			t.Errorf("call %d leaves %v, want %v", i, socket.deadline.Sub(before), limit)
+		}
+	}
+	if socket.changes != 4 {
+		t.Errorf("the deadline was set %d times, want 4", socket.changes)
+	}
+}
+
+// TestConnections_Idle: thousands of connections that do nothing take little, and do not slow down
+// others.
+func TestConnections_Idle(t *testing.T) {
+	sample.Slow(t)
+	const n = 4000
+	b := limited(t, Options{ConnectionsMax: n + 100})
+	worker := client(t, b)
+	produce := func() time.Duration {
+		began := time.Now()
+		for range 50 {
+			if err := worker.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte("apples")}).FirstErr(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return time.Since(began)
+	}
+	produce()
+	alone := produce()
+	before := memoryInUse()
+	for range n {
+		c, err := net.Dial("tcp", b.Addr())
+		if err != nil {
+			t.Skipf("this machine allows no more connections: %v", err)
+		}
+		defer c.Close()
+	}
+	for end := time.Now().Add(20 * time.Second); b.Metrics().Connections < n && time.Now().Before(end); {
+		time.Sleep(10 * time.Millisecond)
+	}
+	each := (memoryInUse() - before) / n
+	among := produce()
+	t.Logf("%d bytes a connection; 50 records take %v, alone %v", each, among, alone)
+	if each > 24<<10 { // with the end of the client, in the same process
+		t.Errorf("an idle connection takes %d bytes", each)
+	}
+	if among > 10*alone+time.Second {
+		t.Errorf("among idle connections 50 records take %v, alone %v", among, alone)
+	}
+}
+
+// memoryInUse returns what the heap and the stacks take.
+func memoryInUse() int64 {
+	var m runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&m)
+	return int64(m.HeapAlloc + m.StackInuse)
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -19,6 +20,8 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/test/sample"
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
 // These tests set quotas so low that a throttle time outlasts the test. A change of the quotas then ends it.
@@ -394,4 +397,256 @@ func TestQuota_Stored(t *testing.T) {
 			t.Error(err)
 		}
 	}
+}
+
+// untilOpen waits until the broker has so many connections.
+func untilOpen(t *testing.T, b *Broker, connections int) {
+	t.Helper()
+	until(t, "the broker has closed the connections", func() bool { return b.Metrics().Connections == connections })
+}
+
+// TestQuota_ClientGone: a throttled connection ends with its client, unless it has records to apply.
+func TestQuota_ClientGone(t *testing.T) {
+	sample.Slow(t)
+	t.Parallel()
+	b := withOrders(t, Options{}, 1)
+	other, gone, unread := newPipeline(t, b), newPipeline(t, b), newPipeline(t, b)
+	other.setQuota("client-id", "producer_byte_rate", 1)
+	req := produceOrders(zeros(t, batch.Plain, 1000))
+	roundTripAs[kmsg.Response](unread, "unread", req)
+	req.Acks = 0
+	unread.postAs("unread", req)
+	gone.postAs("gone", req)
+	untilMuted(t, b, 2)
+	unread.Close()
+	gone.Close()
+	untilOpen(t, b, 2)
+	other.setQuota("client-id", "producer_byte_rate", 0)
+	until(t, "all records are stored", func() bool { return endOfOrders(t, b) == 3 })
+}
+
+// TestQuota_LeavesConnections: a throttled client that gives up its connections with unread requests does not
+// lock others out.
+func TestQuota_LeavesConnections(t *testing.T) {
+	sample.Slow(t)
+	t.Parallel()
+	const most = 6
+	b, req := withOrders(t, Options{ConnectionsMax: most}, 1), newTopic(7, "a", 1)
+	for i := range most {
+		p := newPipeline(t, b)
+		if i == 0 {
+			p.setQuota("client-id=greedy", "controller_mutation_rate", 0.001)
+			roundTripAs[kmsg.Response](p, "greedy", newTopic(7, "first", 1))
+		}
+		p.postAs("greedy", req, req)
+		responseTo[kmsg.Response](p, req)
+		p.Close()
+	}
+	untilOpen(t, b, most/2)
+	roundTrip[kmsg.Response](newPipeline(t, b), metadataOfTopic("orders"))
+}
+
+// TestQuota_FullDebt: while further bytes would be free, a new connection gets no records in. Those that their
+// client would not send again wait, and are not lost.
+func TestQuota_FullDebt(t *testing.T) {
+	sample.Slow(t)
+	t.Parallel()
+	b := withOrders(t, Options{}, 1)
+	other, req := newPipeline(t, b), produceOrders(zeros(t, batch.Plain, 1000))
+	other.setQuota("client-id=greedy", "producer_byte_rate", 1)
+	roundTripAs[kmsg.Response](newPipeline(t, b), "greedy", req)
+	var acknowledged []*pipeline
+	for _, acks := range []int16{0, 1, -1} {
+		for _, version := range []int16{3, 9} {
+			p := newPipeline(t, b)
+			req.Acks, req.Version = acks, version
+			if p.postAs("greedy", req); acks != 0 {
+				acknowledged = append(acknowledged, p)
+			}
+		}
+	}
+	for _, p := range acknowledged {
+		if !p.isClosed(req) {
+			t.Fatal("a new connection is served")
+		}
+	}
+	until(t, "the requests with acks=0 wait", func() bool { return b.Metrics().ConnectionsThrottled == 3 })
+	if end := endOfOrders(t, b); end != 1 {
+		t.Errorf("%d records are stored, want 1", end)
+	}
+	other.setQuota("client-id=greedy", "producer_byte_rate", 0)
+	until(t, "the records with acks=0 are stored", func() bool { return endOfOrders(t, b) == 3 })
+}
+
+// TestQuota_RefusedMutations: a change that the store refuses leaves no debt, as in Kafka.
+func TestQuota_RefusedMutations(t *testing.T) {
+	t.Parallel()
+	b := withOrders(t, Options{}, 1)
+	other := newPipeline(t, b)
+	roundTrip[kmsg.Response](other, newTopic(7, "a.b", 1))
+	other.setQuota("user", "controller_mutation_rate", 0.001)
+	for i, req := range []kmsg.Request{
+		newTopic(7, "a_b", 100), // it collides
+		newTopic(5, "a_b", 100),
+		&kmsg.MetadataRequest{Version: 9, AllowAutoTopicCreation: true, Topics: []kmsg.MetadataRequestTopic{{Topic: new("a_b")}}},
+	} {
+		resp := roundTrip[throttledResponse](newPipeline(t, b), req)
+		if millis, _ := resp.Throttle(); millis != 0 || !hasCode(resp, errorcode.InvalidTopic) {
+			t.Errorf("request %d: got %+v", i, resp)
+		}
+	}
+	if resp := roundTrip[kmsg.Response](other, newTopic(7, "c", 1)); !hasCode(resp, errorcode.None) {
+		t.Errorf("a valid request gets %+v", resp)
+	}
+}
+
+// TestQuota_RefusedRequests: requests that are answered without a handler count as request time.
+func TestQuota_RefusedRequests(t *testing.T) {
+	t.Parallel()
+	b := withOrders(t, Options{RequestBytesMax: 16 << 20, MemoryMax: 64 << 20, Quotas: QuotaOptions{WindowSize: 2 * time.Minute}}, 1)
+	newPipeline(t, b).setQuota("client-id", "request_percentage", 1e-12)
+	heavy := &kmsg.DescribeClientQuotasRequest{Version: 1, Components: make([]kmsg.DescribeClientQuotasRequestComponent, weightLeast/32)}
+	resp := roundTripAs[*kmsg.DescribeClientQuotasResponse](newPipeline(t, b), "heavy", heavy)
+	if resp.ThrottleMillis == 0 || !strings.Contains(textOf(resp.ErrorMessage), "too much memory") {
+		t.Fatalf("got the throttle time %d and the message %q", resp.ThrottleMillis, textOf(resp.ErrorMessage))
+	}
+	newPipeline(t, b).postAs("future", &kmsg.ApiVersionsRequest{Version: 100})
+	untilMuted(t, b, 2)
+}
+
+// TestQuota_Cluster: quotas that are set through a follower apply on all nodes, to forwarded requests and to fetches
+// from a follower, and after a change of the leader.
+func TestQuota_Cluster(t *testing.T) {
+	t.Parallel()
+	k := newBed(t, Options{})
+	large := produceOrders(zeros(t, batch.Plain, 100_000))
+	atTheLeader[kmsg.Response](k, large)
+	var id string
+	round := 0
+	k.inOneTerm(func(c *checks, leader, follower int32) {
+		round++
+		id = fmt.Sprint("greedy", round)
+		for key, value := range map[string]float64{"producer_byte_rate": 100, "consumer_byte_rate": 100, "controller_mutation_rate": 0.001} {
+			resp := at[kmsg.Response](k, follower, setQuota("client-id="+id, key, value))
+			c.that(hasCode(resp, errorcode.None), "a follower answers %+v", resp)
+		}
+		for node, b := range k.running {
+			got := listedQuotas(newPipeline(t, b))
+			c.that(len(got) >= 3 && slices.Contains(got, "client-id="+id+" consumer_byte_rate=100"), "node %d lists %v", node, got)
+		}
+		near := k.running[follower]
+		p := newPipeline(t, near)
+		roundTripAs[kmsg.Response](p, id, newTopic(7, id, 1))
+		refused := roundTripAs[*kmsg.CreateTopicsResponse](p, id, newTopic(7, id+"-more", 1))
+		c.that(hasCode(refused, errorcode.ThrottlingQuotaExceeded) && refused.ThrottleMillis > 0, "a forwarded request gets %+v", refused)
+		c.that(len(owner.Inside(k.running[leader]).Throttled()) > 0, "the leader reports no throttled client")
+
+		p, fetch := newPipeline(t, near), fetchOrders(1, time.Second)
+		fetch.Rack = near.options.Rack
+		first, second := roundTripAs[*kmsg.FetchResponse](p, id, fetch), roundTripAs[*kmsg.FetchResponse](p, id, fetch)
+		c.that(len(first.Topics) == 1 && len(first.Topics[0].Partitions[0].RecordBatches) > 100_000, "the follower returns no records")
+		c.that(second.ThrottleMillis > 0 && len(second.Topics) == 0, "the follower does not throttle a Fetch")
+		for end := time.Now().Add(10 * time.Second); near.Metrics().ConnectionsThrottled < 2 && time.Now().Before(end); {
+			time.Sleep(time.Millisecond)
+		}
+		c.that(near.Metrics().ConnectionsThrottled == 2, "the follower reads a throttled connection")
+	})
+
+	k.kill(k.leader())
+	var resp *kmsg.ProduceResponse
+	until(t, "the next leader takes records", func() bool {
+		p := newPipeline(t, k.running[k.leader()])
+		if !hasCode(roundTrip[kmsg.Response](p, large), errorcode.None) { // a refused request would leave a debt too
+			return false
+		}
+		resp = roundTripAs[*kmsg.ProduceResponse](p, id, large)
+		return hasCode(resp, errorcode.None)
+	})
+	if resp.ThrottleMillis == 0 {
+		t.Error("the next leader does not throttle")
+	}
+}
+
+// TestQuota_LateOffsets: a producer that waits out its throttle time is not taken for one that is stuck.
+func TestQuota_LateOffsets(t *testing.T) {
+	t.Parallel()
+	b := limited(t, Options{})
+	roundTrip[kmsg.Response](newPipeline(t, b), metadataOfTopic("orders"))
+	var c *conn
+	b.eachConn(func(only *conn) { c = only })
+	unmuted := time.Now().Add(offsetsLateMax / 4)
+	c.muting.until.Store(&unmuted)
+	new(lateOffsets).expect(c, "id")
+	until(t, "the connection is closed", func() bool { return c.ctx.Err() != nil })
+	if waited := time.Since(unmuted); waited < offsetsLateMax {
+		t.Errorf("the connection was closed %v after its throttle time", waited)
+	}
+}
+
+// TestQuota_OtherNodesAreFree: a leader that waits for its followers, and a follower that waits for the leader, use
+// up no request time. Each wait alone is longer than the client's credit.
+func TestQuota_OtherNodesAreFree(t *testing.T) {
+	t.Parallel()
+	const credit = 200 * time.Millisecond
+	k := emptyBed(t, Options{Quotas: QuotaOptions{WindowSize: 5 * time.Minute}})
+	var slow [4]atomic.Bool // the next flush of each node
+	k.adjust = func(id int32, o *Options) {
+		o.Store.FS = faultfs.New(o.Store.FS, faultfs.Plan{Hook: func(op faultfs.Op) error {
+			if op.Kind == faultfs.Sync && slow[id].Swap(false) {
+				time.Sleep(credit + credit/4)
+			}
+			return nil
+		}})
+	}
+	round := 0
+	k.startAll().inOneTerm(func(c *checks, leader, follower int32) {
+		round++
+		id := fmt.Sprint("team", round)
+		begin := &kmsg.InitProducerIDRequest{Version: 4, TransactionalID: &id, TransactionTimeoutMillis: 600_000, ProducerID: -1, ProducerEpoch: -1}
+		atTheLeader[kmsg.Response](k, begin)
+		resp := atTheLeader[kmsg.Response](k, setQuota("client-id="+id, "request_percentage", 100*credit.Seconds()/300))
+		c.that(hasCode(resp, errorcode.None), "the quota gets %+v", resp)
+		listedQuotas(newPipeline(t, k.running[follower])) // the follower catches up
+		for node, req := range map[int32]kmsg.Request{leader: begin, follower: newTopic(7, id, 1)} {
+			for other := range k.running {
+				slow[other].Store(other != leader)
+			}
+			resp := roundTripAs[throttledResponse](newPipeline(t, k.running[node]), id, req)
+			millis, _ := resp.Throttle()
+			c.that(millis == 0 && hasCode(resp, errorcode.None), "%s gets %+v", kmsg.NameForKey(req.Key()), resp)
+			c.that(!slow[follower].Load() || !slow[6-leader-follower].Load(), "%s has waited for no follower", kmsg.NameForKey(req.Key()))
+		}
+	})
+}
+
+// TestQuota_ShareWorkersInCluster: the leader applies a quota that was set through a follower to share consumers,
+// and a throttled fetch costs no delivery attempt.
+func TestQuota_ShareWorkersInCluster(t *testing.T) {
+	t.Parallel()
+	k := newBed(t, Options{})
+	for range 2 {
+		atTheLeader[kmsg.Response](k, produceOrders(zeros(t, batch.Plain, 100_000)))
+	}
+	round := 0
+	k.inOneTerm(func(c *checks, leader, follower int32) {
+		round++
+		id := fmt.Sprint("team", round)
+		atTheLeader[kmsg.Response](k, &kmsg.IncrementalAlterConfigsRequest{Version: 1, Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+			ResourceType: resourceGroup, ResourceName: id, Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: shareReset, Value: new("earliest")}}}}})
+		at[kmsg.Response](k, follower, setQuota("client-id="+id, "consumer_byte_rate", 100))
+		info, err := k.running[leader].Store().Topic("orders")
+		c.that(err == nil, "%v", err)
+		fetch := func(member, want string, throttled bool) {
+			w := &worker{pipeline: newPipeline(t, k.running[leader]), id: member, topic: info.ID}
+			roundTrip[kmsg.Response](w.pipeline, &kmsg.ShareGroupHeartbeatRequest{Version: 1, GroupID: id, MemberID: member, SubscribedTopicNames: []string{"orders"}})
+			req := w.request(1, 10*time.Second)
+			req.GroupID = &id
+			resp := roundTripAs[*kmsg.ShareFetchResponse](w.pipeline, id, req)
+			c.that(sayShared(resp) == want && (resp.ThrottleMillis > 0) == throttled, "%s gets %q, and is throttled for %d ms", member, sayShared(resp), resp.ThrottleMillis)
+		}
+		fetch("first", "0-0#1", false)
+		fetch("second", "", true)
+		at[kmsg.Response](k, follower, setQuota("client-id="+id, "consumer_byte_rate", 0))
+		fetch("third", "1-1#1", false)
+	})
 }
