@@ -1,9 +1,14 @@
 package catalog
 
 import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
 	"math"
 	"runtime"
 	"runtime/debug"
+	"strings"
 	"testing"
 )
 
@@ -32,5 +37,25 @@ func TestParallelism_FollowsRuntimeLimit(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(512 << 20))
 	if got := (Options{}).withDefaults().Parallelism; got > 32 {
 		t.Errorf("%d logs are recovered at once, want at most 32", got)
+	}
+}
+
+func TestInParallel_ManyErrors(t *testing.T) {
+	for _, limit := range []int{1, 8} {
+		err := inParallel(2000, limit, func(i int) error {
+			if i == 1999 {
+				return fmt.Errorf("partition %d: %w", i, fs.ErrPermission)
+			}
+			return fmt.Errorf("partition %d: %w", i, io.ErrUnexpectedEOF)
+		})
+		if !errors.Is(err, fs.ErrPermission) || !errors.Is(err, io.ErrUnexpectedEOF) {
+			t.Error("an error is not found")
+		}
+		if text := err.Error(); len(text) > 300 || !strings.Contains(text, "1997 more") {
+			t.Errorf("%d bytes: %s", len(text), text[:min(len(text), 300)])
+		}
+	}
+	if err := inParallel(10, 2, func(int) error { return nil }); err != nil {
+		t.Error(err)
 	}
 }

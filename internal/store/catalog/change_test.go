@@ -1,7 +1,9 @@
 package catalog
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -9,8 +11,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -256,4 +260,140 @@ func TestMaintenance_ResolvesDoubt(t *testing.T) {
 		}
 		mustClose(t, c)
 	})
+}
+
+// TestChange_EndsWithContext makes changes on a device that hangs. Each returns when its
+// context ends, and takes effect once the device continues.
+func TestChange_EndsWithContext(t *testing.T) {
+	for name, change := range map[string]func(ctx context.Context, c *Catalog) error{
+		"create": func(ctx context.Context, c *Catalog) error { return c.CreateTopic(ctx, "b", TopicConfig{}) },
+		"add":    func(ctx context.Context, c *Catalog) error { return c.AddPartitions(ctx, "a", 2) },
+		"alter": func(ctx context.Context, c *Catalog) error {
+			return c.AlterTopic(ctx, "a", TopicConfig{SegmentBytes: 1 << 20})
+		},
+		"delete":  func(ctx context.Context, c *Catalog) error { return c.DeleteTopic(ctx, "a") },
+		"reserve": func(ctx context.Context, c *Catalog) error { _, err := c.ReserveIDs(ctx, 1); return err },
+	} {
+		t.Run(name, func(t *testing.T) {
+			fsys := faultfs.New(newMem(t), faultfs.Plan{})
+			c := mustOpen(t, on(fsys))
+			mustCreate(t, c, "a", TopicConfig{})
+			before := c.manifestNow()
+			plan, inside, release := stuck(faultfs.Sync)
+			fsys.SetPlan(plan)
+			ctx, cancel := context.WithCancel(t.Context())
+			go func() {
+				<-inside
+				cancel()
+			}()
+			if err := change(ctx, c); !errors.Is(err, context.Canceled) || !errors.Is(err, log.ErrOutcomeUnknown) {
+				t.Errorf("on a hung device: %v", err)
+			}
+			late, stop := context.WithTimeout(t.Context(), time.Millisecond)
+			defer stop()
+			if err := change(late, c); !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("behind it: %v", err)
+			}
+			release()
+			if c.manifestNow() == before {
+				t.Error("the change was not made")
+			}
+			mustClose(t, c)
+		})
+	}
+}
+
+// manifestNow returns the manifest once no change is in progress.
+func (c *Catalog) manifestNow() *datadir.Manifest {
+	c.changeMu.Lock()
+	defer c.changeMu.Unlock()
+	return c.manifest
+}
+
+// TestDeleteTopic_FrozenPartition deletes a topic with a frozen partition.
+func TestDeleteTopic_FrozenPartition(t *testing.T) {
+	c := mustOpen(t, on(newMem(t)))
+	mustCreate(t, c, "a", TopicConfig{})
+	l, err := c.Partition(at("a", 0))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := owner.Inside(l).Freeze(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+	defer cancel()
+	if err := c.DeleteTopic(ctx, "a"); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("got %v, want the end of the context", err)
+	}
+	owner.Inside(l).Thaw()
+	c.manifestNow()
+	if _, err := c.Partition(at("a", 0)); !errors.Is(err, ErrUnknownPartition) {
+		t.Errorf("the topic is not deleted: %v", err)
+	}
+	mustClose(t, c)
+}
+
+// A directory in a lower layer of overlayfs (EXDEV) or a mount point (EBUSY) cannot be
+// renamed, and a mount point cannot be removed.
+func TestDeleteTopic_DirectoryCannotBeRenamed(t *testing.T) {
+	for _, c := range []struct {
+		err    error
+		remove bool
+	}{{syscall.EXDEV, true}, {syscall.EBUSY, false}} {
+		t.Run(fmt.Sprint(c.err), func(t *testing.T) {
+			dir := dataDir + "/a-0"
+			store := mustOpen(t, on(faultfs.New(newMem(t), faultfs.Plan{Hook: func(op faultfs.Op) error {
+				if op.Name == dir && (op.Kind == faultfs.Rename || op.Kind == faultfs.Remove && !c.remove) {
+					return c.err
+				}
+				return nil
+			}})))
+			for range 2 { // the name can be used again
+				mustCreate(t, store, "a", TopicConfig{})
+				mustAppend(t, store, at("a", 0), "first")
+				if err := store.DeleteTopic(t.Context(), "a"); err != nil {
+					t.Fatal(err)
+				}
+				if left := store.manifest.Deletions; len(left) > 0 {
+					t.Errorf("%d deletions are pending", len(left))
+				}
+				entries, err := store.fs.ReadDir(dir)
+				if gone := err != nil; gone != c.remove || len(entries) > 0 {
+					t.Errorf("the directory holds %v, %v", entries, err)
+				}
+			}
+			mustClose(t, store)
+		})
+	}
+}
+
+// Without /proc/sys it is not known whether the machine was restarted, and so whether a mapped
+// file is complete.
+func TestOpen_WithoutBootID(t *testing.T) {
+	if *direct {
+		t.Skip("no tail")
+	}
+	mem := newMem(t)
+	o := on(mem)
+	o.Durability = log.DurabilityOS
+	c := mustOpen(t, o)
+	mustCreate(t, c, "a", TopicConfig{})
+	mustAppend(t, c, at("a", 0), "1", "2")
+	killed := mem.KillClone()
+	mustClose(t, c)
+
+	killed.SetPlace(vfs.Place{Name: "memory", NoBoot: true})
+	o.Log.FS = killed
+	for want := 2; want < 4; want++ {
+		c = mustOpen(t, o)
+		if got := values(t, c, at("a", 0)); len(got) != want {
+			t.Errorf("%d records, want %d", len(got), want)
+		}
+		mustAppend(t, c, at("a", 0), "more")
+		if _, err := killed.Stat(dataDir + "/" + wal.BufferFile); err == nil {
+			t.Error("there is a mapped tail")
+		}
+		mustClose(t, c)
+	}
 }

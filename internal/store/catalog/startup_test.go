@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/test/sample"
@@ -485,4 +487,211 @@ func TestOpen_LeavesKafkaDirectories(t *testing.T) {
 	mustClose(t, c)
 	after := tree(t, mem, dataDir)
 	sameTree(t, after, before)
+}
+
+// A process that died while it created or removed journal or mapped file leaves a file that is
+// not in use. The next opening removes that file, and no other.
+func TestOpen_RemovesUnusedFiles(t *testing.T) {
+	all := []string{wal.JournalFile, wal.BufferFile, wal.JournalFile + ".tmp", wal.BufferFile + ".tmp"}
+	for _, c := range []struct {
+		name  string
+		level log.Durability // level of an append; 0: there is none
+		used  string         // file that stays until the store is closed
+	}{
+		{"nothing in use", log.DurabilityDefault, ""},
+		{"journal in use", log.DurabilityFsync, wal.JournalFile},
+		{"tail in use", log.DurabilityOS, wal.BufferFile},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			mem := newMem(t)
+			o := on(mem)
+			o.Direct, o.MemoryBytes, o.JournalBytes, o.TailBytes = false, 1<<20, wal.JournalBytesMin, 256<<10
+			s := mustOpen(t, o)
+			mustCreate(t, s, "a", TopicConfig{Durability: c.level})
+			if c.used != "" {
+				mustAppend(t, s, at("a", 0), "x")
+			}
+			left := mem.KillClone()
+			for _, name := range all {
+				if name != c.used {
+					if err := vfs.Replace(left, filepath.Join(dataDir, name), []byte("unfinished")); err != nil {
+						t.Fatal(err)
+					}
+				}
+			}
+			o.Log.FS = left
+			s = mustOpen(t, o)
+			there := func() (names []string) {
+				for name := range tree(t, left, dataDir) {
+					if slices.Contains(all, filepath.Base(name)) {
+						names = append(names, filepath.Base(name))
+					}
+				}
+				return names
+			}
+			if names := there(); len(names) > 1 || len(names) == 1 && names[0] != c.used {
+				t.Errorf("opened with %v, want %q", names, c.used)
+			}
+			if c.used != "" && !slices.Equal(values(t, s, at("a", 0)), []string{"x"}) {
+				t.Errorf("the partition has %v", values(t, s, at("a", 0)))
+			}
+			mustClose(t, s)
+			if names := there(); len(names) > 0 {
+				t.Errorf("closed with %v", names)
+			}
+		})
+	}
+}
+
+// Without the manifest it is not known to which topics the contents of journal and mapped file
+// belong. A directory that has lost it is refused, and not changed.
+func TestOpen_ManifestMissing(t *testing.T) {
+	if *direct {
+		return // appends leave nothing that needs a manifest
+	}
+	for level, name := range map[log.Durability]string{log.DurabilityFsync: wal.JournalFile, log.DurabilityOS: wal.BufferFile} {
+		mem := newMem(t)
+		c := mustOpen(t, on(mem))
+		mustCreate(t, c, "t", TopicConfig{Durability: level})
+		mustAppend(t, c, at("t", 0), "a")
+		killed := mem.KillClone()
+		manifest, err := vfs.ReadFile(killed, filepath.Join(dataDir, datadir.ManifestFile), 1<<20)
+		if err == nil {
+			err = killed.Remove(filepath.Join(dataDir, datadir.ManifestFile))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = Open(on(killed))
+		if _, ok := errors.AsType[*ManifestError](err); !ok || !strings.Contains(err.Error(), name) {
+			t.Errorf("level %s: opens without a manifest: %v, want a *ManifestError that names %s", level, err, name)
+		}
+		if err := vfs.Replace(killed, filepath.Join(dataDir, datadir.ManifestFile), manifest); err != nil {
+			t.Fatal(err)
+		}
+		again := mustOpen(t, on(killed))
+		if got := values(t, again, at("t", 0)); len(got) != 1 || got[0] != "a" {
+			t.Errorf("level %s: with the manifest back it has %q, want a", level, got)
+		}
+	}
+}
+
+// If an opener created the directory and died before its name was durable, the next opener
+// makes it durable before it acknowledges anything.
+func TestOpen_DirectoryNameIsDurable(t *testing.T) {
+	mem := vfs.NewMem()
+	dying := faultfs.New(mem, faultfs.FailFrom(0, syscall.EIO, faultfs.SyncDir, faultfs.Remove))
+	if c, err := Open(on(dying)); err == nil {
+		c.Close(context.Background())
+		t.Fatal("opened")
+	}
+	c := mustOpen(t, on(mem))
+	mustCreate(t, c, "t", TopicConfig{})
+	mustAppend(t, c, at("t", 0), "kept")
+	lost := mem.CrashClone(vfs.CrashOptions{KeepUnsynced: vfs.KeepNone})
+	after := mustOpen(t, on(lost))
+	if got := values(t, after, at("t", 0)); len(got) != 1 || got[0] != "kept" {
+		t.Fatalf("got %q after a power loss, want the record that was acknowledged", got)
+	}
+}
+
+// Points that could not be recorded do not apply: a partition that is opened again starts
+// where it did before.
+func TestCheckpoint_FailedPointsDoNotApply(t *testing.T) {
+	mem := newMem(t)
+	fsys := faultfs.New(mem, faultfs.Plan{})
+	c := mustOpen(t, on(fsys))
+	mustCreate(t, c, "t", TopicConfig{Cleanup: CleanupDelete})
+	mustAppend(t, c, at("t", 0), numbers(5)...)
+	before := c.checkpoints.Get(at("t", 0))
+	fsys.SetPlan(faultfs.Plan{Faults: []faultfs.Fault{{
+		Kinds: []faultfs.Kind{faultfs.Write}, Err: syscall.EIO,
+		Match: func(op faultfs.Op) bool { return op.Name == dataDir+"/log-start-offset-checkpoint.tmp" },
+	}}})
+	l, err := c.Partition(at("t", 0))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := l.DeleteRecords(t.Context(), 3); !errors.Is(err, syscall.EIO) {
+		t.Fatalf("got %v, want EIO", err)
+	}
+	if got := c.checkpoints.Get(at("t", 0)); got.LogStart != before.LogStart {
+		t.Fatalf("the points are %+v after a failure, they were %+v", got, before)
+	}
+	if got := l.Frontiers().LogStart; got != 0 {
+		t.Fatalf("the log starts at %d after a failure, want 0", got)
+	}
+}
+
+// TestOpen_NoSpaceForMappedFile opens a store after a crash on a device that has no space to
+// map or change the mapped file. It opens without one, and creates it again later.
+func TestOpen_NoSpaceForMappedFile(t *testing.T) {
+	if *direct {
+		t.Skip("there is no write buffer")
+	}
+	for _, cause := range []error{syscall.ENOSPC, vfs.ErrFault} {
+		mem := newMem(t)
+		c := mustOpen(t, on(mem))
+		mustCreate(t, c, "a", TopicConfig{Durability: log.DurabilityOS})
+		mustAppend(t, c, at("a", 0), "one")
+		killed := mem.KillClone()
+		mustClose(t, c)
+
+		path := filepath.Join(dataDir, wal.BufferFile)
+		fsys := faultfs.New(killed, faultfs.Plan{Hook: func(op faultfs.Op) error {
+			if op.Kind == faultfs.Map && op.Name == path {
+				return cause
+			}
+			return nil
+		}})
+		c = mustOpen(t, on(fsys))
+		if _, err := killed.Stat(path); err == nil {
+			t.Errorf("%v: the old write buffer is still there", cause)
+		}
+		fsys.SetPlan(faultfs.Plan{})
+		mustAppend(t, c, at("a", 0), "two")
+		if _, err := killed.Stat(path); err != nil {
+			t.Errorf("%v: there is no new write buffer: %v", cause, err)
+		}
+		l, err := c.Partition(at("a", 0))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if end := l.Frontiers().LogEnd; end != 2 {
+			t.Errorf("%v: the log ends at %d", cause, end)
+		}
+		mustClose(t, c)
+	}
+}
+
+// TestOpen_RecoveryPointsUnreadable: the journal does not have what was checkpointed. Without
+// recovery points, where it ends must not be taken for the end of a log.
+func TestOpen_RecoveryPointsUnreadable(t *testing.T) {
+	mem := newMem(t)
+	c := mustOpen(t, on(mem))
+	mustCreate(t, c, "a", TopicConfig{})
+	mustAppend(t, c, at("a", 0), "one", "two")
+	if err := c.Checkpoint(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if j := c.journal(); j != nil {
+		j.CloseHalf()
+		if err := c.space.free(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for name, lose := range map[string]func(killed *vfs.Mem) error{
+		"flipped": func(killed *vfs.Mem) error { flipIn(t, killed, checkpoint.RecoveryPointFile, 0); return nil },
+		"missing": func(killed *vfs.Mem) error {
+			return killed.Remove(filepath.Join(dataDir, checkpoint.RecoveryPointFile))
+		},
+	} {
+		killed := mem.KillClone()
+		if err := lose(killed); err != nil {
+			t.Fatal(err)
+		}
+		if got := values(t, mustOpen(t, on(killed)), at("a", 0)); len(got) != 2 {
+			t.Errorf("%s: records %q are left of two", name, got)
+		}
+	}
 }

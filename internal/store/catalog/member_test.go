@@ -2,13 +2,18 @@ package catalog
 
 import (
 	"bytes"
+	"context"
 	"encoding/hex"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/storage"
+	"github.com/oncelog/oncelog/internal/store/kraft"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log"
 )
 
 // Kafka 4.1.2 wrote this metadata log, of a cluster that never had a group.
@@ -121,5 +126,80 @@ func TestElsewhere(t *testing.T) {
 				t.Errorf("t %v, gone %v, want true, %v", cat.Elsewhere("t"), cat.Elsewhere("gone"), c.want)
 			}
 		})
+	}
+}
+
+// TestOpen_ReplicasElsewhere checks that an event reports partitions that other brokers have
+// too, if the store is opened for writing.
+func TestOpen_ReplicasElsewhere(t *testing.T) {
+	mem := newMem(t)
+	filled(t, mem)
+	id := strings.Repeat("i", 16)
+	var w batch.Builder
+	w.Reset(nil, batch.Plain)
+	w.Add(0, nil, []byte("\x01\x02\x00\x02a"+id+"\x00"))                                            // topic a
+	w.Add(0, nil, []byte("\x01\x03\x00\x00\x00\x00\x01"+id+"\x03\x00\x00\x00\x01\x00\x00\x00\x02")) // a-1 on brokers 1 and 2
+	w.Add(0, nil, []byte("\x01\x03\x00\x00\x00\x00\x63"+id+"\x03\x00\x00\x00\x01\x00\x00\x00\x02")) // a-99, which is not in this directory
+	b, err := w.Finish()
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := filepath.Join(dataDir, kraft.Dir)
+	if err := mem.Mkdir(dir, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	if err := vfs.Replace(mem, filepath.Join(dir, "00000000000000000000.log"), b); err != nil {
+		t.Fatal(err)
+	}
+	for _, readOnly := range []bool{true, false} {
+		var reported events
+		o := on(mem)
+		o.ReadOnly, o.Events = readOnly, reported.add
+		mustClose(t, mustOpen(t, o))
+		got := reported.of(storage.EventReplicated)
+		if readOnly && len(got) != 0 {
+			t.Errorf("a read-only store reported %+v", got)
+		}
+		if !readOnly && (len(got) != 1 || got[0].Count != 1 || !strings.Contains(got[0].Err.Error(), "a-1 has 2")) {
+			t.Errorf("reported %+v", got)
+		}
+	}
+}
+
+// TestAppendReplica_ManyBatchesInSlot appends runs of many small batches at level OS. Each
+// batch takes a descriptor of its own in the slot.
+func TestAppendReplica_ManyBatchesInSlot(t *testing.T) {
+	o := on(newMem(t))
+	o.SegmentBytes = 1 << 20
+	c := mustOpen(t, o)
+	mustCreate(t, c, "t", TopicConfig{Partitions: 1, Durability: log.DurabilityOS})
+	l, err := c.Partition(at("t", 0))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var all []byte
+	for offset := int64(0); offset < 10_000; {
+		var raw []byte
+		for range 1 + offset%41 {
+			b := record("v")
+			b.Stamp(offset, 0)
+			raw, offset = append(raw, b...), offset+1
+		}
+		if _, err := l.AppendReplica(context.Background(), raw, log.ReplicaOptions{}); err != nil {
+			t.Fatalf("%d bytes before offset %d: %v", len(raw), offset, err)
+		}
+		all = append(all, raw...)
+	}
+	var stored []byte
+	for next := int64(0); next < l.Frontiers().LogEnd; {
+		f, err := l.Read(next, log.ReadOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		stored, next = append(stored, f.Bytes()...), f.NextOffset()
+		f.Close()
+	}
+	if !bytes.Equal(stored, all) {
+		t.Errorf("%d bytes are stored, others than the %d of %d batches", len(stored), len(all), len(all)/batch.HeaderSize)
 	}
 }
