@@ -354,6 +354,70 @@ func skipDeleted(ctx context.Context, store *oncelog.Store, group string) error 
 	return nil
 }
 
+// A manual poll-and-commit loop bills the orders. A pipeline of the same group then finds nothing left to do.
+func ExampleTxn_SendOffsets_loop() {
+	ctx := context.Background()
+	store := shop(ctx)
+	defer store.Close(ctx)
+	producer := must(store.NewProducer(ctx, oncelog.ProducerOptions{}))
+	defer producer.Close(ctx)
+
+	running, stop := context.WithCancel(ctx)
+	var loop sync.WaitGroup
+	loop.Go(func() {
+		if err := billManually(running, store); running.Err() == nil {
+			panic(err)
+		}
+	})
+	last := must(producer.Send(ctx, "orders", oncelog.Message{Value: []byte("figs")}))
+	check(last.WaitHandled(ctx, "billing"))
+	stop()
+	loop.Wait()
+
+	o := oncelog.PipelineOptions{Group: "billing", Topic: "orders", StopAtEnd: true}
+	check(store.RunPipeline(ctx, o, func(context.Context, *oncelog.Record, *oncelog.Output) error {
+		return errors.New("the loop has left an order")
+	}))
+	fmt.Println("bills:", countRecords(ctx, store, "bills"))
+	// Output: bills: 4
+}
+
+// billManually writes one bill for each order, and commits after each poll.
+func billManually(ctx context.Context, store *oncelog.Store) error {
+	producer, err := store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "billing"})
+	if err != nil {
+		return err
+	}
+	defer producer.Close(context.WithoutCancel(ctx))
+	orders, err := store.NewReader(oncelog.ReaderOptions{
+		Topic: "orders", Group: "billing",
+		ReuseRecords: true, // Records are valid until the next Poll, and Send copies them.
+	})
+	if err != nil {
+		return err
+	}
+	defer orders.Close()
+
+	for {
+		records, err := orders.Poll(ctx, 500)
+		if err != nil {
+			return err
+		}
+		err = producer.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error {
+			for _, order := range records {
+				bill := oncelog.Message{Value: fmt.Appendf(nil, "bill for %.100s", order.Value)}
+				if _, err := tx.Send(ctx, "bills", bill); err != nil {
+					return err
+				}
+			}
+			return tx.SendOffsets(ctx, "billing", orders.Offsets()...)
+		})
+		if err != nil {
+			return err
+		}
+	}
+}
+
 // sendPairs stores records that are given as "key=value".
 func sendPairs(ctx context.Context, store *oncelog.Store, topic string, pairs ...string) {
 	producer := must(store.NewProducer(ctx, oncelog.ProducerOptions{}))
