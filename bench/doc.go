@@ -94,10 +94,6 @@
 //
 //	TMPDIR=DIR go test -run '^$' -bench . -benchtime 1x ./internal/test/stalls
 //
-// The rates just below and above each threshold of the write and read paths:
-//
-//	TMPDIR=DIR go test -run '^$' -bench . -benchtime 5x ./internal/test/thresholds
-//
 // The library on a modelled NVMe server with 32 cores:
 //
 //	make bench-model
@@ -117,10 +113,6 @@
 // Two-phase commit, compared with an outbox table:
 //
 //	go run -C internal/test/databases ./outbox -dir DIR
-//
-// Tiered storage, compared with the AWS SDK's client alone:
-//
-//	make bench-tier DIR=DIR
 //
 // The broker, compared with Apache Kafka, in about an hour:
 //
@@ -156,9 +148,7 @@
 //
 //   - The model of a server was never compared with a real server. It runs the library in virtual time, in which locks
 //     and most of the engine's code cost nothing, so its rates are upper bounds.
-//   - Tiered storage was never measured on Amazon S3. The benchmark starts SeaweedFS, which shares the cores and the
-//     disk with the store. The SDK's client verifies nothing that it downloads, whereas oncelog does. The figure for
-//     memory varies, because it includes a part of the bucket's listing that the store holds only briefly.
+//   - Tiered storage was never measured on Amazon S3.
 //   - Appends for a minute can outrun the disk, and are then throttled. The flag -rate 250 limits both writers to 250
 //     MB/s instead. The longest stall varies widely between runs.
 //   - The outbox's relay runs in the same process, and would repeat events after a crash. PostgreSQL has its default
@@ -168,4 +158,15 @@
 //     equal durability, compare fsync with the synced Kafka, and os with the tuned one. That also holds for the
 //     acknowledgements of share groups.
 //   - A client's share of its quota is measured only once.
+//
+// # Thresholds
+//
+// A load can get slower when it grows past a constant of the write or read path. After you change one of these
+// constants, measure a load on each side of it:
+//
+//   - The number of callers: isAlone, crowd, gatherBufferBytes, defaultBatchBytes, transactCallsMax and OvertakesMax.
+//   - The size of a batch: stagedBytesMin, portionBytesDefault, portionBatchesMax, earlyStartBytesMin, entryBytesMax,
+//     PieceBytes, defaultBatchBytes, freeBytes, gatherRequestBytes, WindowReadMin, lateBytesMin and sendFileMin.
+//   - The number of partitions: portionWritersMax, loweredPortionBytes, dividedBytesMin and insertsMax.
+//   - The requests in flight: freeRequests, groupMax, queuedsMax and FlushBytes.
 package bench

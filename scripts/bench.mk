@@ -22,7 +22,7 @@ ONLY ?=
 MINUTES ?= 0
 
 ##@ Benchmarks
-.PHONY: bench-suite bench-peers bench-raft bench-kafka bench-cluster bench-tier bench-model model-programs bench-instructions
+.PHONY: bench-suite bench-peers bench-raft bench-kafka bench-cluster bench-model model-programs bench-instructions
 
 bench-suite: ## measure the engine beside minimal reference programs: PROFILE=quick|standard|nvme DIR=dir FORMAT=go|text|json
 	@$(GO) run ./cmd/oncelog bench suite $(PROFILE) --dir $(DIR) -o $(FORMAT)
@@ -41,9 +41,6 @@ bench-kafka: ## oncelog serve beside Apache Kafka and kfake, with the same clien
 bench-cluster: ## three nodes behind limited links and disks, as a share of their bound; needs Linux and root
 	$(GO) build -o bin/ ./cmd/oncelog ./internal/test/clusterbench
 	@bin/clusterbench -oncelog bin/oncelog -dir bin
-
-bench-tier: ## tiered storage beside the bare S3 client, with a SeaweedFS on loopback: DIR=dir
-	@weed=$$(scripts/tools.sh --path weed) && WEED=$$weed $(GO) run ./internal/test/tierbench -dir '$(DIR)'
 
 bench-instructions: ## count the instructions of one operation of a Go benchmark; needs valgrind: COUNTED="package benchmark operations"
 	@GO="$(GO)" scripts/instructions.sh $(COUNTED)

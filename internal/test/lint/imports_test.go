@@ -37,7 +37,6 @@ var (
 		"internal/measure/timeline":     {"github.com/HdrHistogram/hdrhistogram-go"},
 		"internal/measure/workload":     {"github.com/twmb/franz-go", "github.com/HdrHistogram/hdrhistogram-go", "go.yaml.in/yaml/v4"},
 		"cmd/oncelog/internal/measure":  {"github.com/HdrHistogram/hdrhistogram-go"},
-		"internal/test/tierbench":       {"github.com/aws/aws-sdk-go-v2"},
 		"log/bucket/s3bucket":           {"github.com/aws/aws-sdk-go-v2", "github.com/aws/smithy-go"},
 		"broker/internal/bearer":        {"github.com/go-jose/go-jose/v4"},
 		"cmd/oncelog/internal/client":   {"golang.org/x/oauth2"},
