@@ -565,8 +565,8 @@ func TestAppend_LargeSegmentGrowsInBackground(t *testing.T) {
 	})
 }
 
-// TestRoom_EndsWhileItRunsOut begins and ends shortages concurrently. The channel of Short must be closed
-// exactly during a shortage.
+// TestRoom_EndsWhileItRunsOut begins and ends shortages concurrently. A waiter that has seen no
+// shortage must be woken by the next one.
 func TestRoom_EndsWhileItRunsOut(t *testing.T) {
 	var r loghost.Room
 	r.Keep(struct{ loghost.Keeper }{})
@@ -580,14 +580,18 @@ func TestRoom_EndsWhileItRunsOut(t *testing.T) {
 			})
 		}
 		group.Wait()
-		closed := false
+		r.End()
+		began := r.Began.Next()
 		select {
-		case <-r.Short():
-			closed = true
+		case <-began:
+			t.Fatal("the waiter is woken without a shortage")
 		default:
 		}
-		if closed != r.IsShort() {
-			t.Fatalf("the channel is closed: %t, but there is a shortage: %t", closed, r.IsShort())
+		r.RunOut()
+		select {
+		case <-began:
+		default:
+			t.Fatal("the shortage has not woken the waiter")
 		}
 	}
 }

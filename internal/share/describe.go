@@ -60,22 +60,6 @@ func (c *Coordinator) count(change func(*Stats)) {
 	change(&c.retired)
 }
 
-// Groups returns the groups that have state or an open queue, sorted. If a part of the state cannot be read,
-// it returns the error beside the groups of the rest.
-func (c *Coordinator) Groups(ctx context.Context) ([]string, error) {
-	names := slices.Collect(maps.Keys(c.attachments()))
-	err := c.read(ctx, func() {
-		names = slices.AppendSeq(names, maps.Keys(c.groups))
-		for _, v := range c.views {
-			for k := range v.entries {
-				names = append(names, k.Group)
-			}
-		}
-	})
-	slices.Sort(names)
-	return slices.Compact(names), err
-}
-
 // Describe returns the progress of a group, sorted by topic and partition. It returns nothing that a crash
 // could take back. Errors: a *topic.StateError, those of appends.
 func (c *Coordinator) Describe(ctx context.Context, group string) ([]Progress, error) {

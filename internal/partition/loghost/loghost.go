@@ -92,13 +92,8 @@ type Recovery struct {
 	Unclean bool
 	// CheckedBytes is how much was checked, from the recovery point on.
 	CheckedBytes int64
-	// CutBytes is how much was cut off, without preallocated space.
-	CutBytes int64
 	// CutFiles lists the files that keep what was cut off.
 	CutFiles []string
 	// ValidAfter is set if whole batches were among the bytes that were cut off.
 	ValidAfter bool
-	// StateLost is set if there is no producer snapshot and the start of the log is missing, so that earlier
-	// producers are unknown.
-	StateLost bool
 }

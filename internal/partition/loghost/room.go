@@ -98,12 +98,3 @@ func (r *Room) NotifySpace() {
 		r.keeper.Regain()
 	}
 }
-
-// Short returns a channel that is closed when a shortage begins.
-func (r *Room) Short() <-chan struct{} {
-	began := r.Began.Next()
-	if r.IsShort() {
-		r.Began.Notify()
-	}
-	return began
-}

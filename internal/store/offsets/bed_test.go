@@ -349,3 +349,17 @@ func must[T any](v T, err error) T {
 	}
 	return v
 }
+
+// CatchUp reads all partitions up to their high watermarks, so that the next call need not.
+// The error joins those of all partitions that cannot be read.
+func (s *Store) CatchUp(ctx context.Context) error {
+	var all error
+	for p := range s.present() {
+		_, err := s.follow(ctx, p)
+		if err == nil {
+			p.mu.Unlock()
+		}
+		all = errors.Join(all, err)
+	}
+	return all
+}

@@ -277,13 +277,6 @@ func TestExpire(t *testing.T) {
 	if d := must(b.s.Describe(ctx, "torn")); d.Members != -1 {
 		t.Errorf("got %+v, want unknown members", d)
 	}
-	keep := ExpireOptions{Keep: func(group, topic string) bool { return group != "alive" || topic != "t" }}
-	if n := must(b.s.Expire(ctx, keep)); n != 1 {
-		t.Errorf("%d expired, want the one that is not kept", n)
-	}
-	if d := must(b.s.Describe(ctx, "alive")); d.Offsets != 0 || d.Members != 1 {
-		t.Errorf("got %+v, want the members", d)
-	}
 }
 
 // TestExpireRead: offsets of a topic that is read for a group are committed again in time,

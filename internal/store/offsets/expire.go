@@ -11,14 +11,10 @@ import (
 
 // ExpireOptions of Expire.
 type ExpireOptions struct {
-	// Keep reports whether a group reads a topic: its offsets stay however old they are. It
-	// is called with locks held and must not call the store. nil: the offsets of groups with
-	// recorded members stay.
-	Keep func(group, topic string) bool
 	// Reads reports whether a consumer that is no recorded member reads a topic for a group.
-	// These offsets stay too. They are committed again when half of their time has passed, so
+	// These offsets stay, like those of a group with members. They are committed again when half of their time has passed, so
 	// that they do not expire after a restart, before the consumer is back. Reads is called
-	// in the same way as Keep.
+	// with locks held, and must not call the store.
 	Reads func(group, topic string) bool
 }
 
@@ -104,13 +100,7 @@ func (x *expiry) isExempt(e *entry) bool {
 
 // kept reports whether a group still reads a topic.
 func (x *expiry) kept(g *groupState, topic string) bool {
-	if x.reads(g, topic) {
-		return true
-	}
-	if x.Keep != nil {
-		return x.Keep(g.name, topic)
-	}
-	return g.records.memberCount() != 0
+	return x.reads(g, topic) || g.records.memberCount() != 0
 }
 
 func (x *expiry) reads(g *groupState, topic string) bool {

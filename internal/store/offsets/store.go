@@ -2,7 +2,6 @@ package offsets
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"iter"
 	"sync"
@@ -134,20 +133,6 @@ func (s *Store) followGroup(ctx context.Context, group string) (*partition, *log
 	p := s.at(int(tp.Index))
 	l, err := s.follow(ctx, p)
 	return p, l, statetopic.NameID(err, group)
-}
-
-// CatchUp reads all partitions up to their high watermarks, so that the next call need not.
-// The error joins those of all partitions that cannot be read.
-func (s *Store) CatchUp(ctx context.Context) error {
-	var all error
-	for p := range s.present() {
-		_, err := s.follow(ctx, p)
-		if err == nil {
-			p.mu.Unlock()
-		}
-		all = errors.Join(all, err)
-	}
-	return all
 }
 
 // Metrics of a store, of what it has read.
