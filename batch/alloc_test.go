@@ -2,6 +2,8 @@ package batch
 
 import (
 	"testing"
+
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // benchRecords returns n records with values of size bytes, text that compresses to about
@@ -26,7 +28,7 @@ func benchRecords(n, size int) []plain {
 // race detector, which makes pools drop items at random.
 func wantNoAllocs(t *testing.T, name string, f func()) {
 	t.Helper()
-	if raceEnabled {
+	if sample.IsRace {
 		t.Skip("pools drop at random under the race detector")
 	}
 	if n := testing.AllocsPerRun(200, f); n != 0 {

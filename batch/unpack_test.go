@@ -111,7 +111,7 @@ func TestUnpack_ZstdWindow(t *testing.T) {
 // TestUnpack_PoolsKeepTheirBuffers goes on until the pools have adapted: to a codec that needs much
 // more room than its output, and to rare large batches among small ones.
 func TestUnpack_PoolsKeepTheirBuffers(t *testing.T) {
-	if raceEnabled {
+	if sample.IsRace {
 		t.Skip("pools drop entries under the race detector")
 	}
 	large := make([]byte, 300<<10)

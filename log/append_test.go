@@ -18,6 +18,7 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log/internal/appendlock"
@@ -530,7 +531,7 @@ func succeed(t *testing.T, err error) {
 }
 
 func TestNoAllocations(t *testing.T) {
-	if raced {
+	if sample.IsRace {
 		t.Skip("not under the race detector")
 	}
 	d := diskBed(t, Config{Durability: DurabilityOS, SegmentBytes: 1 << 30})
@@ -573,7 +574,7 @@ func TestNoAllocations(t *testing.T) {
 
 // TestNoAllocations_Reopened reads committed transactions of a log that was opened again.
 func TestNoAllocations_Reopened(t *testing.T) {
-	if raced {
+	if sample.IsRace {
 		t.Skip("not under the race detector")
 	}
 	d := diskBed(t, Config{Durability: DurabilityOS, SegmentBytes: 1 << 30})
@@ -600,7 +601,7 @@ func TestNoAllocations_Reopened(t *testing.T) {
 }
 
 func TestOpen_AppendsDoNotAllocate(t *testing.T) {
-	if raced {
+	if sample.IsRace {
 		t.Skip("not under the race detector")
 	}
 	for _, durability := range []Durability{DurabilityOS, DurabilityFsync} {

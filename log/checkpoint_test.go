@@ -607,7 +607,7 @@ func TestIndexes_FilesOfAnotherUserAreReplaced(t *testing.T) {
 func TestMaintenance_ConcurrentAppends(t *testing.T) {
 	sample.Slow(t)
 	seeds := uint64(8)
-	if raced {
+	if sample.IsRace {
 		seeds = 3
 	}
 	for seed := range seeds {

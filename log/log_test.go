@@ -904,7 +904,7 @@ func TestFaults(t *testing.T) {
 // stride returns the step between the operations that are failed or crashed. It is larger in a sample,
 // and largest with the race detector, which makes these tests slow and finds nothing in them.
 func stride(n int) int {
-	if raced {
+	if sample.IsRace {
 		return 11 + n%7
 	}
 	return sample.Size(1, 3+n%5)

@@ -156,7 +156,7 @@ func TestAppendRecords_FailedWrite(t *testing.T) {
 }
 
 func TestRecords_NoAllocations(t *testing.T) {
-	if raced {
+	if sample.IsRace {
 		t.Skip("the race detector makes pools drop their items")
 	}
 	l, err := Open(t.TempDir(), Options{Config: Config{Durability: DurabilityOS}, Workers: ManualWorkers()})

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // TestShortWriteOfTheSystem: the kernel writes the part that fits, and returns an error
@@ -194,7 +196,7 @@ func TestNoAllocation(t *testing.T) {
 	} {
 		must(t, do())
 		// Under the race detector the pool drops some items.
-		if n := testing.AllocsPerRun(100, func() { must(t, do()) }); n > 0 && !raceEnabled {
+		if n := testing.AllocsPerRun(100, func() { must(t, do()) }); n > 0 && !sample.IsRace {
 			t.Errorf("%s allocates %g times", name, n)
 		}
 	}

@@ -211,7 +211,7 @@ func TestHistories(t *testing.T) {
 	eachFS(t, func(t *testing.T, fsys FS, dir string) {
 		histories := 10
 		_, mem := fsys.(*Mem)
-		if mem && !raceEnabled {
+		if mem && !sample.IsRace {
 			histories = 60
 		}
 		for seed := range uint64(histories) {

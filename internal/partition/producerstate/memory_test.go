@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // million is the number of producers for which memory limits are promised.
@@ -40,7 +41,7 @@ func heapInUse() int64 {
 // It tests a million producers, and the sizes at which the index has the most unused
 // space.
 func TestBytesAProducer(t *testing.T) {
-	if testing.Short() || raceEnabled {
+	if testing.Short() || sample.IsRace {
 		t.Skip("fills tables with a million producers")
 	}
 	for _, c := range []struct{ n, batches, limit int }{
@@ -124,7 +125,7 @@ func TestNoAllocations(t *testing.T) {
 // meanwhile, and a garbage collection while the table exists. The times of Apply include
 // the garbage collector's assists.
 func TestCostOfAMillion(t *testing.T) {
-	if testing.Short() || raceEnabled {
+	if testing.Short() || sample.IsRace {
 		t.Skip("fills a table with a million producers")
 	}
 	runtime.LockOSThread()

@@ -6,12 +6,13 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/log"
 )
 
 // TestAllocations expects no allocations in steady state.
 func TestAllocations(t *testing.T) {
-	if raced {
+	if sample.IsRace {
 		return // it makes pools forget
 	}
 	b := newBed(t, 1, log.Options{})

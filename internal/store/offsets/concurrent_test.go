@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -18,7 +19,7 @@ func TestConcurrent(t *testing.T) {
 	for _, level := range []log.Durability{log.DurabilityOS, log.DurabilityFsync} {
 		t.Run(level.String(), func(t *testing.T) {
 			rounds := 300
-			if raced {
+			if sample.IsRace {
 				rounds = 60
 			}
 			b := newBed(t, 2, log.Options{Config: log.Config{Durability: level}})

@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/grouprecord"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -283,7 +284,7 @@ func (l *life) held() error {
 // model and with a new store.
 func TestHistories(t *testing.T) {
 	lives, steps := uint64(60), 150
-	if testing.Short() || raced {
+	if testing.Short() || sample.IsRace {
 		lives = 8
 	}
 	for seed := range lives {

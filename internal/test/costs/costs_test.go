@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 var (
@@ -60,7 +62,7 @@ func (s section) pairOf(shape string) *pair {
 func sectionsOf(t *testing.T) (sections []section) {
 	ofStores, ofClusters := pairsOf(shapes...), pairsOf(mixed)
 	var w *twin
-	if !isRace && !testing.Short() && !*isTwin {
+	if !sample.IsRace && !testing.Short() && !*isTwin {
 		w = newTwin(t)
 	}
 	for _, o := range operations {
@@ -134,7 +136,7 @@ func TestCosts(t *testing.T) {
 		serveAsTwin(t, sectionsOf(t))
 		return
 	}
-	if *update && (isRace || testing.Short()) {
+	if *update && (sample.IsRace || testing.Short()) {
 		t.Fatal("-race and -short leave out some counts: update the file without them")
 	}
 	text, err := os.ReadFile(recordFile)

@@ -58,7 +58,7 @@ func TestEveryOperationFails(t *testing.T) {
 						}
 						failed, missed = failed+1, 0
 						n = at + sample.Size(1, 5)
-						if raceDetector {
+						if sample.IsRace {
 							n = at + 13
 						}
 					}

@@ -17,7 +17,7 @@ func init() {
 
 func TestHistories(t *testing.T) {
 	fixed, random := sample.Size[int64](1000, 200), sample.Size[int64](2000, 200)
-	if raceDetector {
+	if sample.IsRace {
 		fixed, random = 50, 100
 	}
 	if testing.Short() {

@@ -168,7 +168,7 @@ func TestAppendAll_ExpectsTheFirstBatch(t *testing.T) {
 }
 
 func TestAppend_DraftsAndListsAllocateNothing(t *testing.T) {
-	if raceEnabled {
+	if sample.IsRace {
 		t.Skip("the race detector allocates")
 	}
 	s := newStore(t, 2, oncelog.Options{Durability: oncelog.DurabilityOS})

@@ -10,6 +10,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -137,7 +138,7 @@ func TestTransaction_ThreeStateRecords(t *testing.T) {
 // if the caller provides the memory. A Producer allocates the Txn, and one small object per
 // batch, which callers may keep.
 func TestTransaction_NoAllocations(t *testing.T) {
-	if raceEnabled {
+	if sample.IsRace {
 		t.Skip("the race detector allocates")
 	}
 	// The file system in memory allocates when it syncs.

@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -210,7 +211,7 @@ func TestFetch_WaitsForCommit(t *testing.T) {
 // TestNoAllocations checks that neither a fetch with a result nor an append allocates, if the
 // caller provides the memory.
 func TestNoAllocations(t *testing.T) {
-	if raceEnabled {
+	if sample.IsRace {
 		t.Skip("the race detector allocates")
 	}
 	// The file system in memory allocates when it syncs.

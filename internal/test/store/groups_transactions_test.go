@@ -170,7 +170,7 @@ func TestGroups_AbandonedTransaction(t *testing.T) {
 func TestGroups_OffsetsVisibleAfterCommit(t *testing.T) {
 	sample.Slow(t)
 	transactions := int64(10_000)
-	if raceEnabled {
+	if sample.IsRace {
 		transactions = 1000
 	}
 	s := newStore(t, 1, oncelog.Options{Durability: oncelog.DurabilityOS})

@@ -9,11 +9,12 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // Each way to borrow a record keeps the first value, and goes on until its time is over.
 func TestLentRecords_OverwrittenUnderRaceDetector(t *testing.T) {
-	if !raceEnabled {
+	if !sample.IsRace {
 		t.Skip("only builds with the race detector overwrite records at once")
 	}
 	values := jobNames(10)

@@ -410,7 +410,7 @@ func TestSendOnce_Memory(t *testing.T) {
 }
 
 func TestSendOnce_Allocations(t *testing.T) {
-	if raceEnabled {
+	if sample.IsRace {
 		t.Skip("the race detector empties pools")
 	}
 	s := newStore(t, 1, oncelog.Options{Durability: oncelog.DurabilityOS, Manual: true})

@@ -18,6 +18,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/txn"
@@ -244,7 +245,7 @@ func TestRunPipeline_OutputAfterItsCall(t *testing.T) {
 
 // The first Send waits for a full disk, so the second one overlaps it.
 func TestRunPipeline_OverlappingSends(t *testing.T) {
-	if raceEnabled {
+	if sample.IsRace {
 		t.Skip("this test makes a data race on purpose, so it runs only without the race detector")
 	}
 	mem := oncelog.NewMemFS()

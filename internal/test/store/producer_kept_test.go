@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/replace"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
@@ -217,7 +218,7 @@ func TestFlush_LossInFailedJournalStays(t *testing.T) {
 
 // Kept buffers are reused, so a batch allocates only the small object to which its Acks refer.
 func TestSend_OneAllocationForEachBatch(t *testing.T) {
-	if raceEnabled {
+	if sample.IsRace {
 		t.Skip("the race detector allocates")
 	}
 	ctx := t.Context()

@@ -17,6 +17,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // readerLoop calls each for the records of a reader, and returns the first error.
@@ -355,7 +356,7 @@ func TestReader_CompetingReadsDeliverEachRecordOnce(t *testing.T) {
 }
 
 func TestReader_GuardAllocatesNothing(t *testing.T) {
-	if raceEnabled {
+	if sample.IsRace {
 		t.Skip("pools drop entries under the race detector")
 	}
 	for _, codec := range lendingCodecs {

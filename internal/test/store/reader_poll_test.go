@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // sendMixed sends n messages whose keys, values and headers are null, empty, small or large, and returns them.
@@ -97,7 +98,7 @@ func TestPoll_ReusesNothingAfterConcurrentUse(t *testing.T) {
 }
 
 func TestPoll_ReuseRecordsAllocatesNothing(t *testing.T) {
-	if raceEnabled {
+	if sample.IsRace {
 		t.Skip("the race detector allocates")
 	}
 	s := memStore(t, 1)

@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -254,7 +255,7 @@ func TestReader_Follow(t *testing.T) {
 
 // TestReader_NoAllocations checks that reading a record allocates nothing.
 func TestReader_NoAllocations(t *testing.T) {
-	if raceEnabled {
+	if sample.IsRace {
 		t.Skip("the race detector allocates")
 	}
 	s := memStore(t, 1)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -85,7 +86,7 @@ func TestSendFile_EndsBeforeLostMarker(t *testing.T) {
 }
 
 func TestSendFile_AllocatesNothing(t *testing.T) {
-	if raceEnabled {
+	if sample.IsRace {
 		t.Skip("pools drop what they get")
 	}
 	b := newSettledBed(t, oncelog.Options{})

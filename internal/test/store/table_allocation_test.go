@@ -7,12 +7,13 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // The first half of the input fills the table. The second half reads each key from the log, and changes it.
 // Only batches and commits allocate.
 func TestOutput_NoAllocationForGetAndPut(t *testing.T) {
-	if raceEnabled {
+	if sample.IsRace {
 		t.Skip("the race detector empties pools at random")
 	}
 	const keys = 20_000

@@ -464,7 +464,7 @@ func TestTierRead_ReadOnly(t *testing.T) {
 }
 
 func TestTierRead_LocalReadsDoNotAllocate(t *testing.T) {
-	if raceEnabled {
+	if sample.IsRace {
 		t.Skip("the race detector empties pools")
 	}
 	k := newReadBed(t)

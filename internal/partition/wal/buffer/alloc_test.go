@@ -4,6 +4,7 @@ import (
 	"math"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -14,7 +15,7 @@ func (quiet) WriteAt(p []byte, _ int64) (int, error) { return len(p), nil }
 func (quiet) ReadAt(p []byte, _ int64) (int, error)  { return len(p), nil }
 
 func TestBuffer_NoAllocation(t *testing.T) {
-	if raceEnabled {
+	if sample.IsRace {
 		t.Skip("the race detector allocates")
 	}
 	slots := openSlots(t, vfs.NewMem(), SlotsOptions{})
@@ -42,7 +43,7 @@ func TestBuffer_NoAllocation(t *testing.T) {
 
 // TestGrow_BatchFillsSlot checks that appends allocate nothing although each of them takes another slot.
 func TestGrow_BatchFillsSlot(t *testing.T) {
-	if raceEnabled {
+	if sample.IsRace {
 		t.Skip("the race detector allocates")
 	}
 	const appends = 60

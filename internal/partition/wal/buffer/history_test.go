@@ -194,7 +194,7 @@ func describe(s Slot) Slot {
 func TestReadSlots_AfterPowerLoss(t *testing.T) {
 	sample.Slow(t)
 	seeds, batches := uint64(20), 0
-	if raceEnabled {
+	if sample.IsRace {
 		seeds = 3
 	}
 	for seed := range seeds {

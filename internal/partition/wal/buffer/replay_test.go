@@ -100,7 +100,7 @@ func TestReadSlots_BitFlip(t *testing.T) {
 		t.Fatal(err)
 	}
 	step := 1
-	if raceEnabled {
+	if sample.IsRace {
 		step = 7
 	}
 	for i := 0; i < len(file); i += step {

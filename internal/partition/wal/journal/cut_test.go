@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/overlap"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -335,7 +336,7 @@ func TestCut_ResumesAfterSlowPeriod(t *testing.T) {
 }
 
 func TestCut_NoAllocation(t *testing.T) {
-	if raceEnabled || !vfs.SyncErrorsReachAll {
+	if sample.IsRace || !vfs.SyncErrorsReachAll {
 		t.Skip("the race detector allocates, and runs overlap only on Linux")
 	}
 	mem := vfs.NewMem()

@@ -1,5 +1,0 @@
-//go:build !race
-
-package producerstate
-
-const raceEnabled = false

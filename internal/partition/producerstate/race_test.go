@@ -1,6 +1,0 @@
-//go:build race
-
-package producerstate
-
-// raceEnabled disables the tests with a million steps.
-const raceEnabled = true
