@@ -25,8 +25,8 @@ BENCHTIME ?= 1s
 RACEFLAGS ?=
 # make run: -short makes it take a second.
 RUNFLAGS ?=
-# With this flag, all clones share what Go has compiled. Empty: stack traces have the full paths.
-TRIMPATH ?= -trimpath
+# Empty: the targets share what Go has compiled with plain go commands. With -trimpath, all clones share it instead.
+TRIMPATH ?=
 
 # The checks share one build of this module, which compiles faster without debug information. Some tests run the go
 # command, and with the same flags it finds the packages already compiled.

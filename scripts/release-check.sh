@@ -42,7 +42,6 @@ clear_settings() {
 	local settings
 	mapfile -t settings < <(sed -n 's/^\([A-Z_]*\) ?=.*/\1/p' Makefile scripts/*.mk | grep -vxE 'GO|DIR|KILLDIR|DIFFPORT')
 	unset "${settings[@]}" MAKEFLAGS MAKELEVEL WITHOUT RUN TESTS INSTALL KAFKA OLD
-	export TRIMPATH= # The suites then share the build of .ci/run.
 }
 
 # lacking SUITE: prints what the suite needs and this machine lacks, with a space before each.

@@ -1,4 +1,4 @@
-package store
+package cluster_test
 
 import (
 	"bytes"
