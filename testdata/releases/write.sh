@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # write.sh COMMIT VERSION [KIND] builds that commit, has it write stores, and packs them as
-# VERSION-{library,log,prepared,tiered,queue,timers,workers,broker,member,cluster,bulk}-{clean,killed}.tar.gz in the directory of this script.
+# VERSION-{library,log,prepared,tiered,queue,timers,workers,broker,member,cluster,bulk,standby}-{clean,killed}.tar.gz in the directory of this script.
 # With a KIND it writes only that one of them.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -114,6 +114,22 @@ if wanted bulk && [[ -d internal/cluster/pins ]]; then
 			exit 1
 		fi
 		pack "bulk-$end"
+	done
+fi
+
+# A sole voter and its standby, which has all records.
+if wanted standby && [[ -f cluster/failover.go ]]; then
+	for end in clean killed; do
+		mkdir data
+		start data/n1 --node 1 --cluster 1=127.0.0.1:26391
+		voter=$address
+		bin/oncelog cluster status --wait --server "$voter"
+		bin/oncelog cluster add 2=127.0.0.1:26392 --standby --server "$voter"
+		start data/n2 --node 2 --cluster 1=127.0.0.1:26391,2=127.0.0.1:26392
+		bin/broker "$voter"
+		sleep 12 # The standby saves its lag every ten seconds.
+		stop "$end"
+		pack "standby-$end"
 	done
 fi
 
