@@ -88,7 +88,7 @@ package log
 //	standalone     the lock and the stored points of a log without a store
 //	upkeep         the periodic work of a log from Open
 //	Workers        background work and the reserve for a full disk, for all logs of a store
-//	held           the methods that only the store may call
+//	inside         the methods that only the store may call
 //
 // The append lock, the frontiers with their waiters, the leader epochs and the files of producer snapshots have
 // packages of their own, below internal, which never see a Log.

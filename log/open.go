@@ -526,7 +526,7 @@ type upkeep struct {
 	// isOverdue is set if earlier runs have left records, and this one has not applied retention yet.
 	isOverdue atomic.Bool
 
-	// The time and Log.AppendedBytes at the start of the last round. Only the goroutine uses them.
+	// The time and Log.appendedBytes at the start of the last round. Only the goroutine uses them.
 	lastRound time.Time
 	lastBytes int64
 }

@@ -298,7 +298,7 @@ type bucketError struct{ error }
 
 func (e *bucketError) Unwrap() error { return e.error }
 
-// markedBucket returns bucketErrors.
+// markedBucket wraps each error of a bucket in a bucketError.
 type markedBucket struct{ bucket.Bucket }
 
 func mark(err error) error {

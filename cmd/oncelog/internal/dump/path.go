@@ -100,7 +100,7 @@ func (d *dumper) path(path string) error {
 	return d.shown(show(path))
 }
 
-// shown returns err, or errOutput if the output has failed.
+// shown returns err, or ui.ErrOutput if the output has failed.
 func (d *dumper) shown(err error) error {
 	if err == nil && d.Out.Failed() {
 		return ui.ErrOutput
