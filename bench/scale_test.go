@@ -25,7 +25,7 @@ var knownGrowth = map[string]Growth{
 // it should. Time and processor time do not count.
 func TestScale_Growth(t *testing.T) {
 	cases.Slow(t)
-	if sample.IsRace {
+	if cases.IsRace {
 		t.Skip("the race detector allocates")
 	}
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // pools allocate a buffer for each processor

@@ -10,8 +10,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 var (
@@ -62,7 +60,7 @@ func (s section) pairOf(shape string) *pair {
 func sectionsOf(t *testing.T) (sections []section) {
 	ofStores, ofClusters := pairsOf(shapes...), pairsOf(mixed)
 	var w *twin
-	if !sample.IsRace && !testing.Short() && !*isTwin {
+	if !isRace && !testing.Short() && !*isTwin {
 		w = newTwin(t)
 	}
 	for _, o := range operations {
@@ -136,7 +134,7 @@ func TestCosts(t *testing.T) {
 		serveAsTwin(t, sectionsOf(t))
 		return
 	}
-	if *update && (sample.IsRace || testing.Short()) {
+	if *update && (isRace || testing.Short()) {
 		t.Fatal("-race and -short leave out some counts: update the file without them")
 	}
 	text, err := os.ReadFile(recordFile)

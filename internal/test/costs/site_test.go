@@ -15,7 +15,6 @@ import (
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/cluster"
 	"github.com/oncelog/oncelog/internal/test/costs/counter"
-	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 const (
@@ -228,7 +227,7 @@ func (s *site) count(f func()) {
 	}
 	s.addMetrics(&after)
 	s.cost = new(after.minus(before))
-	if sample.IsRace { // The detector makes sync.Pool drop values at random.
+	if isRace { // The detector makes sync.Pool drop values at random.
 		s.cost[allocs], s.cost[allocated] = unknown, unknown
 	}
 }
