@@ -284,7 +284,7 @@ func ExampleStore_Fetch_inPlace() {
 	}
 	defer store.Close(ctx)
 
-	request := oncelog.FetchRequest{TopicPartition: oncelog.TopicPartition{Topic: "words"}}
+	request := oncelog.FetchRequest{Topic: "words"}
 	results, err := store.Fetch(ctx, []oncelog.FetchRequest{request}, oncelog.FetchOptions{InPlace: true})
 	if err != nil {
 		fmt.Println(err)

@@ -22,9 +22,9 @@ func pathTo(t reflect.Type, wanted []reflect.Type, seen map[reflect.Type]bool) s
 	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Chan:
 		return pathTo(t.Elem(), wanted, seen)
 	case reflect.Struct:
-		for i := range t.NumField() {
-			if path := pathTo(t.Field(i).Type, wanted, seen); path != "" {
-				return "." + t.Field(i).Name + path
+		for field := range t.Fields() {
+			if path := pathTo(field.Type, wanted, seen); path != "" {
+				return "." + field.Name + path
 			}
 		}
 	}

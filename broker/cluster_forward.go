@@ -137,7 +137,7 @@ func (k *clustered) answer(ctx context.Context, from int32, request []byte) ([]b
 	}
 	labelRequest(h.key)
 	sender := &conn{
-		broker: b, listener: &listener{entrance: &entrance{Listener: Listener{Name: o.Name}, key: o.Listener}},
+		broker: b, listener: &listener{entrance: &entrance{Name: o.Name, key: o.Listener}},
 		net: forwardedConn{host: o.Host}, ctx: ctx, origin: o, host: o.Host, user: string(o.User),
 	}
 	q := sender.newRequest(freeBytes)

@@ -31,7 +31,7 @@ import (
 // awaitCheckpoint waits until the batch at an offset of a partition of "orders" may be sent from its file.
 func awaitCheckpoint(t *testing.T, b *Broker, partition int, offset int64) {
 	t.Helper()
-	asked := []oncelog.FetchRequest{{TopicPartition: oncelog.TopicPartition{Topic: "orders", Index: int32(partition)}, Offset: offset}}
+	asked := []oncelog.FetchRequest{{Topic: "orders", Index: int32(partition), Offset: offset}}
 	until(t, "a checkpoint covers the batch", func() bool {
 		results, err := b.Store().Fetch(t.Context(), asked, oncelog.FetchOptions{InPlace: true})
 		if err != nil {

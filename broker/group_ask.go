@@ -2,11 +2,10 @@ package broker
 
 import (
 	"context"
-	"crypto/rand"
-	"fmt"
 	"math"
 	"strings"
 	"time"
+	"uuid"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -44,9 +43,7 @@ func newMemberID(prefix string) string {
 	if len(prefix) > prefixMax {
 		prefix = strings.ToValidUTF8(prefix[:prefixMax], "")
 	}
-	var b [16]byte
-	_, _ = rand.Read(b[:]) // it never fails
-	return fmt.Sprintf("%s-%x-%x-%x-%x-%x", prefix, b[:4], b[4:6], b[6:8], b[8:10], b[10:])
+	return prefix + "-" + uuid.New().String()
 }
 
 func milliseconds(n int32) time.Duration { return time.Duration(n) * time.Millisecond }

@@ -490,7 +490,7 @@ func TestMemory_Charged(t *testing.T) {
 	}
 	for name, req := range map[string]kmsg.Request{
 		"bytes":          produceOrders(zeros(t, batch.Plain, mib/10)),
-		"elements":       &kmsg.MetadataRequest{Version: 9, Topics: slices.Repeat([]kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr("orders")}}, 200)},
+		"elements":       &kmsg.MetadataRequest{Version: 9, Topics: slices.Repeat([]kmsg.MetadataRequestTopic{{Topic: new("orders")}}, 200)},
 		"gzip":           produceOrders(zeros(t, compressed(batch.CodecGzip), mib/10)),
 		"snappy":         produceOrders(zeros(t, compressed(batch.CodecSnappy), mib/10)),
 		"lz4":            produceOrders(zeros(t, compressed(batch.CodecLZ4), mib/10)),
@@ -611,7 +611,7 @@ func TestMemory_Refused(t *testing.T) {
 func TestListTransactions_LargePattern(t *testing.T) {
 	p := newPipeline(t, limited(t, Options{}))
 	for times, want := range map[int]int16{1: 0, 2000: 128} {
-		req := &kmsg.ListTransactionsRequest{Version: 2, TransactionalIDPattern: kmsg.StringPtr(strings.Repeat("x{1000}", times))}
+		req := &kmsg.ListTransactionsRequest{Version: 2, TransactionalIDPattern: new(strings.Repeat("x{1000}", times))}
 		if got := roundTrip[*kmsg.ListTransactionsResponse](p, req).ErrorCode; got != want {
 			t.Errorf("%d repetitions: code %d, want %d", times, got, want)
 		}

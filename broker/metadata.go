@@ -95,7 +95,7 @@ func failedTopic(t kmsg.MetadataRequestTopic, reason error, version int16) kmsg.
 	failed := kmsg.NewMetadataResponseTopic()
 	failed.Topic, failed.TopicID, failed.ErrorCode = t.Topic, t.TopicID, refusal.CodeOf(reason)
 	if failed.Topic == nil && version < 12 { // older versions need a name
-		failed.Topic = kmsg.StringPtr("")
+		failed.Topic = new("")
 	}
 	return failed
 }

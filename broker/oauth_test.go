@@ -21,7 +21,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/go-jose/go-jose/v4"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -45,7 +44,7 @@ func TestOAuth_InvalidTokens(t *testing.T) {
 		valid := strings.Split(p.Token("admin", nil), ".")
 		forged := openid.NewKey("ES256")
 		forged.KeyID = p.Key().KeyID
-		symmetric := openid.Key{JSONWebKey: jose.JSONWebKey{Key: openid.KeySet(p.Key()), KeyID: p.Key().KeyID, Algorithm: "HS256"}}
+		symmetric := openid.Key{Key: openid.KeySet(p.Key()), KeyID: p.Key().KeyID, Algorithm: "HS256"}
 		var cases sync.WaitGroup
 		for _, c := range []struct{ token, reason string }{
 			{base64.RawURLEncoding.EncodeToString([]byte(`{"alg":"none"}`)) + "." + valid[1] + ".", "is unsigned"},

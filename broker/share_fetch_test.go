@@ -242,7 +242,7 @@ func TestShareFetch_Records(t *testing.T) {
 
 // TestShareFetch_Encoding compares the encoder that does not copy records with that of kmsg.
 func TestShareFetch_Encoding(t *testing.T) {
-	r := &shareFetchResponse{ShareFetchResponse: kmsg.ShareFetchResponse{
+	r := &shareFetchResponse{
 		ThrottleMillis: 1, ErrorCode: 2, ErrorMessage: new("three"), AcquisitionLockTimeoutMillis: 4,
 		NodeEndpoints: []kmsg.ShareFetchResponseNodeEndpoint{{NodeID: 5, Host: "six", Port: 7}, {Rack: new("")}},
 		Topics: []kmsg.ShareFetchResponseTopic{{TopicID: [16]byte{8}, Partitions: []kmsg.ShareFetchResponseTopicPartition{
@@ -250,8 +250,7 @@ func TestShareFetch_Encoding(t *testing.T) {
 			{CurrentLeader: kmsg.ShareFetchResponseTopicPartitionCurrentLeader{LeaderID: 13, LeaderEpoch: 14},
 				Records:         bytes.Repeat([]byte{15}, copiedMax+1),
 				AcquiredRecords: []kmsg.ShareFetchResponseTopicPartitionAcquiredRecord{{FirstOffset: 16, LastOffset: 17, DeliveryCount: 18}}},
-		}}, {}},
-	}}
+		}}, {}}}
 	for r.Version = 1; r.Version <= 2; r.Version++ {
 		h := header{key: shareFetchKey, correlation: 19}
 		frame, _ := r.encode(nil, h)

@@ -231,7 +231,7 @@ func TestSlow_DownloadsFromFiles(t *testing.T) {
 	k := newSlowBed(t, false, oncelog.Options{CheckpointInterval: 100 * time.Millisecond})
 	k.produceAndFetch()
 	until(t, "the records can be sent from their file", func() bool {
-		asked := []oncelog.FetchRequest{{TopicPartition: oncelog.TopicPartition{Topic: "orders"}}}
+		asked := []oncelog.FetchRequest{{Topic: "orders"}}
 		results, err := k.Store().Fetch(t.Context(), asked, oncelog.FetchOptions{InPlace: true})
 		if err != nil {
 			t.Fatal(err)

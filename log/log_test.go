@@ -595,7 +595,7 @@ func TestAssertions_OfProducersFail(t *testing.T) {
 	}
 	defer l.Close(t.Context())
 	p := batch.Producer{ID: 7, Epoch: 1}
-	d := batch.Draft{BuilderOptions: batch.BuilderOptions{Producer: p, Transactional: true}, Records: []batch.DraftRecord{{Timestamp: 1}}}
+	d := batch.Draft{Producer: p, Transactional: true, Records: []batch.DraftRecord{{Timestamp: 1}}}
 	b, _ := d.Build(nil)
 	guard, _, _ := l.Guard(p, 0, false)
 	if _, err := l.Append(t.Context(), b, AppendOptions{Guard: guard}); err != nil {

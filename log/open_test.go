@@ -186,13 +186,11 @@ func TestOpen_WorksInBackground(t *testing.T) {
 		size := int64(len(numbered(0)))
 		t := &lone{T: bubble, opener: Open, mem: vfs.NewMem(), config: Config{SegmentBytes: 10 * size, Delete: true, RetentionBytes: 15 * size}}
 		l := t.fill(t.open(), 35)
-		time.Sleep(31 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(31 * time.Second)
 		t.want(l, 20, 35)
 
 		t.fill(l, 37)
-		time.Sleep(31 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(31 * time.Second)
 		t.losePower()
 		t.close(l)
 		t.damageRecord(36)

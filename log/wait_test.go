@@ -68,8 +68,7 @@ func TestAbandon_FlushDue(t *testing.T) {
 		if err := b.l.Abandon(); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * wal.FlushInterval)
-		synctest.Wait()
+		synctest.Sleep(2 * wal.FlushInterval)
 		if latched.Load() > 0 || b.l.Failed() != nil {
 			t.Errorf("latched: %v", b.l.Failed())
 		}
@@ -98,8 +97,7 @@ func TestAppend_StrongerLevelWithNoWait(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(2 * wal.FlushInterval)
-			synctest.Wait()
+			synctest.Sleep(2 * wal.FlushInterval)
 			if f := b.l.Frontiers(); f.Durable <= a.LastOffset {
 				t.Errorf("backed %v: %+v, appended at %d", backed, f, a.LastOffset)
 				_ = b.l.Abandon()

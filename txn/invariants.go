@@ -30,7 +30,7 @@ type logEnd struct {
 }
 
 func endOf(l *log.Log) logEnd {
-	e := logEnd{position: position{log: l}, generation: owner.Inside(l).Generation(), config: owner.Inside(l).LiveConfig()}
+	e := logEnd{log: l, generation: owner.Inside(l).Generation(), config: owner.Inside(l).LiveConfig()}
 	e.isJournaled = e.config.Durability == log.DurabilityFsync && owner.Inside(l).Ordered()
 	e.end = l.Frontiers().LogEnd
 	return e

@@ -21,7 +21,7 @@ func TestWriteMarkers(t *testing.T) {
 	b.smuggle(p, part("t", 0), 0)
 	b.smuggle(p, part("t", 1), 0)
 	marker := func(epoch int16, coordinator int32, tv2 bool, list ...topic.Partition) MarkerRequest {
-		return MarkerRequest{Marker: batch.Marker{Producer: producer(17, epoch), CoordinatorEpoch: coordinator, Timestamp: at0}, TV2: tv2, Partitions: list}
+		return MarkerRequest{Producer: producer(17, epoch), CoordinatorEpoch: coordinator, Timestamp: at0, TV2: tv2, Partitions: list}
 	}
 	for _, c := range []struct {
 		name    string
@@ -61,7 +61,7 @@ func TestWriteMarkers_CutTransactionCannotCommit(t *testing.T) {
 		first, second := part("t", 0), part("t", 1)
 		b.mustSend("x", p, first, 0, 1)
 		b.mustSend("x", p, second, 0, 1)
-		abort := MarkerRequest{Marker: batch.Marker{Producer: p, Timestamp: at0}, Partitions: []topic.Partition{second}}
+		abort := MarkerRequest{Producer: p, Timestamp: at0, Partitions: []topic.Partition{second}}
 		b.want(b.c.WriteMarkers(ctx, []MarkerRequest{abort})[0][0], nil, "the marker")
 		b.mustSend("x", p, second, 1, 1)
 		b.crash()
@@ -95,7 +95,7 @@ func TestWriteMarkers_RefusedMarkerLeavesTransactionWhole(t *testing.T) {
 	b.mustSend("x", p, first, 0, 1)
 	b.mustSend("x", p, second, 0, 1)
 	write := func(p batch.Producer, commit, tv2 bool) error {
-		r := MarkerRequest{Marker: batch.Marker{Producer: p, Commit: commit, Timestamp: at0}, TV2: tv2, Partitions: []topic.Partition{second}}
+		r := MarkerRequest{Producer: p, Commit: commit, Timestamp: at0, TV2: tv2, Partitions: []topic.Partition{second}}
 		return b.c.WriteMarkers(ctx, []MarkerRequest{r})[0][0]
 	}
 	b.want(write(p, true, false), ErrInvalidState, "the commit of one partition")

@@ -655,8 +655,7 @@ func TestConcurrently(t *testing.T) {
 		for i := range int32(4) {
 			b.serve(part("t", i), nil)
 		}
-		time.Sleep(20 * time.Minute)
-		synctest.Wait()
+		synctest.Sleep(20 * time.Minute)
 		b.wantStable()
 		visible := map[string]topic.Partition{}
 		for i := range int32(4) {
@@ -741,9 +740,7 @@ func (w *worker) transact(p batch.Producer, n int) batch.Producer {
 		switch {
 		case err == nil && commit:
 			w.ends++
-			for v, tp := range values {
-				w.committed[v] = tp
-			}
+			maps.Copy(w.committed, values)
 			return next
 		case err == nil:
 			return next

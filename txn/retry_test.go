@@ -117,12 +117,10 @@ func TestRetriesSlowDown(t *testing.T) {
 		}
 		end("y", part("t", 1))
 		b.serve(part("t", 1), nil)
-		time.Sleep(retryAfter)
-		synctest.Wait()
+		synctest.Sleep(retryAfter)
 		b.wantSettled("y")
 		b.serve(part("t", 0), nil)
-		time.Sleep(retryAfterMax)
-		synctest.Wait()
+		synctest.Sleep(retryAfterMax)
 		b.wantSettled("x")
 	})
 }
@@ -138,19 +136,16 @@ func TestLooks(t *testing.T) {
 		}
 		time.Sleep(3 * time.Second)
 		b.mustSend("x", p, part("t", 0), 0, 1)
-		time.Sleep(25 * time.Second) // at 28 s; the next check is at 30 s
-		synctest.Wait()
+		synctest.Sleep(25 * time.Second) // at 28 s; the next check is at 30 s
 		if b.state("x") != Ongoing {
 			t.Errorf("at its timeout it is %s", b.state("x"))
 		}
-		time.Sleep(2 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(2 * time.Second)
 		if b.state("x") != CompleteAbort {
 			t.Errorf("a look later it is %s", b.state("x"))
 		}
 		b.wantStable()
-		time.Sleep(7*24*time.Hour + time.Hour)
-		synctest.Wait()
+		synctest.Sleep(7*24*time.Hour + time.Hour)
 		if _, err := b.c.Describe(ctx, "x"); !errors.Is(err, ErrUnknownID) {
 			t.Errorf("after a week: %v", err)
 		}

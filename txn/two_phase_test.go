@@ -24,7 +24,7 @@ func TestPrepared_Record(t *testing.T) {
 	id := func(digits string) PreparedID { return PreparedID(strings.Repeat(digits, 16)) }
 	want := kept(Ongoing, 0, -1, 2, both, at0, at0)
 	want.TimeoutMs, want.twoPhase = noTimeout, &twoPhase{
-		outcomes: outcomes{committed: outcome{id("cc"), true}, aborted: outcome{id("aa"), false}},
+		committed: outcome{id("cc"), true}, aborted: outcome{id("aa"), false},
 		prepared: id("0d"), preparedMs: at0, timeoutMs: 60_000, extents: []extent{{0x01020304, 5, 7}, {0x01020304, -1, -1}},
 	}
 	raw := unhex(t, preparedHex)

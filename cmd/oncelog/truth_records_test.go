@@ -41,7 +41,7 @@ func TestDump_RecordsSameAsKafka(t *testing.T) {
 		for _, r := range dumpJSON(t, "--records", data)["record"] {
 			ours[r.Text("offset")] = r
 		}
-		for _, line := range strings.Split(strings.TrimSpace(string(truth)), "\n") {
+		for line := range strings.SplitSeq(strings.TrimSpace(string(truth)), "\n") {
 			if line == "" {
 				continue
 			}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
-	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/logscan/repair"
 	"github.com/oncelog/oncelog/internal/storage"
 	"github.com/oncelog/oncelog/internal/store/datadir"
@@ -95,7 +94,7 @@ func (r *repairer) restoreIDs(ctx context.Context) error {
 	}
 	for _, i := range wrong {
 		f := v.wrongID(dirs[i])
-		p := repair.Partition{Source: logscan.Source{FS: v.FS, Dir: filepath.Dir(f.Path), Partition: dirs[i].Partition, TopicID: dirs[i].ID}, Now: v.now}
+		p := repair.Partition{FS: v.FS, Dir: filepath.Dir(f.Path), Partition: dirs[i].Partition, TopicID: dirs[i].ID, Now: v.now}
 		if f.Kept, err = p.RestoreTopicID(ctx, f.Reason); err != nil {
 			return err
 		}

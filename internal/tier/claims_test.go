@@ -36,7 +36,7 @@ func TestForget_ClaimIsReplacedDuringAListing(t *testing.T) {
 		ctx, fsys := t.Context(), &busyFS{FS: vfs.Machine()}
 		b, err := bucket.NewDir(fsys, t.TempDir())
 		check(err)
-		original, trial := Claim{Identity: Identity{Family: 1, History: 2}, Token: 7}, Identity{Family: 1, History: 3}
+		original, trial := Claim{Family: 1, History: 2, Token: 7}, Identity{Family: 1, History: 3}
 		segment := Name{History: original.History, Next: 10, Random: 1}.String() + ".log"
 		check(original.Put(ctx, b, nil))
 		check(b.Put(ctx, segment, strings.NewReader("only copy"), 9))

@@ -128,9 +128,9 @@ func (n Name) String() string {
 // ParseName is the inverse of String. It reports whether the text is such a name.
 func ParseName(text string) (n Name, ok bool) {
 	history, rest, _ := strings.Cut(text, segmentsFolder)
-	last := strings.LastIndexByte(rest, '/')
-	parts := strings.Split(rest[last+1:], "-")
-	if last < 0 || len(parts) != 3 || n.Key.UnmarshalText([]byte(rest[:last])) != nil {
+	key, file, _ := strings.CutLast(rest, "/")
+	parts := strings.Split(file, "-")
+	if len(parts) != 3 || n.Key.UnmarshalText([]byte(key)) != nil {
 		return n, false
 	}
 	// The comparison below finds every error.

@@ -366,7 +366,7 @@ func TestCrashIsDeterministic(t *testing.T) {
 		if a != b {
 			t.Fatalf("seed %d: %q and %q", seed, a, b)
 		}
-		for _, name := range strings.Fields(a) {
+		for name := range strings.FieldsSeq(a) {
 			if contentOf(t, one, name) != contentOf(t, two, name) {
 				t.Fatalf("seed %d: %s differs", seed, name)
 			}

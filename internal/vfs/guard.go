@@ -25,7 +25,7 @@ func Guard(fsys FS) FS {
 	if g, ok := fsys.(*guard); ok {
 		fsys = g.FS
 	}
-	return &guard{Retry: Retry{FS: fsys, Relieve: func(error) bool { return false }}}
+	return &guard{FS: fsys, Relieve: func(error) bool { return false }}
 }
 
 // BeforeWrites makes a result of Guard call do once, before it first opens a file for writing. do gets the file

@@ -20,8 +20,7 @@ import (
 
 // sleep advances the clock, and waits for the work that is due.
 func sleep(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 func TestKeys_Rotation(t *testing.T) {

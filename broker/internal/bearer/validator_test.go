@@ -163,7 +163,7 @@ func TestValidate_Algorithms(t *testing.T) {
 		public, err := x509.MarshalPKIXPublicKey(new(rsaKey()).Public().Key)
 		mustSucceed(t, err)
 		for _, name := range []string{"HS256", "HS384", "HS512"} {
-			mac := openid.Key{JSONWebKey: jose.JSONWebKey{Key: public, KeyID: "RS256", Algorithm: name}}
+			mac := openid.Key{Key: public, KeyID: "RS256", Algorithm: name}
 			v.expect(name+" with the public key as the secret", mac.Sign(claims, nil), errAlgorithm)
 		}
 		other := rsaKey()

@@ -13,7 +13,7 @@ var start = time.Unix(1e9, 0)
 func newMeter() *Meter { return NewMeter(Windows{11, time.Second}, Windows{11, time.Second}) }
 
 func budgetOf(kind Kind, limit float64) Budget {
-	return Budget{Key: Key{Kind: kind, User: "hr"}, Limit: limit}
+	return Budget{Kind: kind, User: "hr", Limit: limit}
 }
 
 // flood lets connections send as soon as their throttle times end, for two minutes. It returns the amount that

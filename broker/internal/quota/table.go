@@ -125,7 +125,7 @@ func (t *Table) Of(kind Kind, c Client) (b Budget, limited bool) {
 		if limit == 0 {
 			continue
 		}
-		b = Budget{Key: Key{Kind: kind}, Limit: limit, user: shorten(c.User)}
+		b = Budget{Kind: kind, Limit: limit, user: shorten(c.User)}
 		if l.user != absent {
 			b.User = b.user
 		}
@@ -156,7 +156,7 @@ func (t *Table) OfAddress(text string) (b Budget, limited bool) {
 	if limit == 0 || !address.IsValid() {
 		return b, false
 	}
-	return Budget{Key: Key{Kind: Connections, IP: address.String()}, Limit: limit, byDefault: !own}, true
+	return Budget{Kind: Connections, IP: address.String(), Limit: limit, byDefault: !own}, true
 }
 
 // nameBytesMax limits a name in a Key, without the hash that replaces its end.

@@ -22,8 +22,8 @@ func randomize(r *rand.Rand, v reflect.Value) {
 			}
 			return
 		}
-		for i := range v.NumField() {
-			randomize(r, v.Field(i))
+		for _, field := range v.Fields() {
+			randomize(r, field)
 		}
 	case reflect.String:
 		v.SetString(strings.Repeat("s", r.IntN(200)))

@@ -17,8 +17,8 @@ func referred(v reflect.Value) (bytes int) {
 			return int(v.Type().Elem().Size()) + referred(v.Elem())
 		}
 	case reflect.Struct:
-		for i := range v.NumField() {
-			bytes += referred(v.Field(i))
+		for _, field := range v.Fields() {
+			bytes += referred(field)
 		}
 	case reflect.Slice:
 		element := v.Type().Elem()

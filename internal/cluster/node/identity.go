@@ -35,7 +35,7 @@ func newLog(d *replica.Dir, fileBytes int64, wait raftlog.Wait, failed func(erro
 func nodeFile(d *replica.Dir) string { return filepath.Join(d.Path(), replica.NodeFile) }
 
 func originOf(s nodefile.State) raftlog.Origin {
-	return raftlog.Origin{Replica: s.Replica, ID: raftlog.ID{Index: s.OriginIndex, Term: s.OriginTerm}}
+	return raftlog.Origin{Replica: s.Replica, Index: s.OriginIndex, Term: s.OriginTerm}
 }
 
 // readState reads the node file. It returns a zero state if that is missing or damaged.

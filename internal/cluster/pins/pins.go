@@ -67,7 +67,7 @@ func (s span) overlaps(other span) bool { return s.from < other.to && other.from
 // Before a file with pins is removed or replaced, the FS calls keep in the same way. If that returns true, the holders
 // no longer need the name of the file, and are not rescued.
 func New[H comparable](fsys vfs.FS, rescue func([]H) error, keep func(name string, holders []H) bool) *FS[H] {
-	return &FS[H]{Wrapper: vfs.Wrapper{FS: fsys}, rescue: rescue, keep: keep, nodes: map[string]*node[H]{}, below: map[string]int{}}
+	return &FS[H]{FS: fsys, rescue: rescue, keep: keep, nodes: map[string]*node[H]{}, below: map[string]int{}}
 }
 
 // Hold pins bytes of a file that is open for writing, and reports whether it did. It declines while an operation that

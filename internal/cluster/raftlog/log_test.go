@@ -22,7 +22,7 @@ const (
 	fileBytes = 32 << 10
 )
 
-var origin = Origin{Replica: 9, ID: ID{Index: 100, Term: 2}}
+var origin = Origin{Replica: 9, Index: 100, Term: 2}
 
 func must(t testing.TB, err error) {
 	t.Helper()

@@ -124,7 +124,7 @@ func (e *end) greet(to *end, text string) (err error) {
 }
 
 func shared(keys ...[]byte) Options {
-	return Options{Security: Security{TLS: must(SharedKey(slices.Concat(keys...)))}}
+	return Options{TLS: must(SharedKey(slices.Concat(keys...)))}
 }
 
 func TestTransport_Delivers(t *testing.T) {
@@ -292,7 +292,7 @@ func authority() func(host string) Options {
 		own, key, _ := ed25519.GenerateKey(rand.Reader)
 		leaf := &x509.Certificate{Subject: pkix.Name{CommonName: host}, NotAfter: root.NotAfter, IPAddresses: []net.IP{net.ParseIP(host)}}
 		text := append(block("PRIVATE KEY", must(x509.MarshalPKCS8PrivateKey(key))), block(certificateBlock, must(x509.CreateCertificate(rand.Reader, leaf, root, own, private)))...)
-		return Options{Security: Security{TLS: must(OwnKey(text, trusted))}, Peers: []string{"127.0.0.1:1"}}
+		return Options{TLS: must(OwnKey(text, trusted)), Peers: []string{"127.0.0.1:1"}}
 	}
 }
 

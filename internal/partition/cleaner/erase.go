@@ -31,7 +31,7 @@ func (c *Cleaner) EraseBelow(ctx context.Context, t Target, start int64, emptyJo
 		return 0, ErrBusy
 	}
 	defer c.unclaim(t.Log)
-	e := &erasure{start: start, run: run{Target: t, cleaner: c, ctx: ctx}}
+	e := &erasure{start: start, Target: t, cleaner: c, ctx: ctx}
 	e.pace = pace{ctx: ctx, limit: c.options.BytesPerSecond, bandwidth: c.bandwidth, deadline: &c.deadline}
 	e.pace.begin(t.Log)
 	defer e.filter.close()

@@ -167,7 +167,7 @@ func (r *run) noteDropping(below int64) error {
 // ExpectCompacted prepares a log for batches below end that another node has compacted. A repair must not
 // take them for batches as they were appended.
 func (c *Cleaner) ExpectCompacted(ctx context.Context, l Log, end int64) error {
-	r := run{Target: Target{Log: l}, cleaner: c, ctx: ctx}
+	r := run{Log: l, cleaner: c, ctx: ctx}
 	if err := r.noteDropping(0); err != nil {
 		return err
 	}

@@ -40,7 +40,7 @@ type disk struct {
 func withDisk(t *testing.T, test func(d *disk)) {
 	synctest.Test(t, func(t *testing.T) {
 		mem := vfs.NewMem()
-		d := &disk{Wrapper: vfs.Wrapper{FS: mem}, t: t, mem: mem, freer: New()}
+		d := &disk{FS: mem, t: t, mem: mem, freer: New()}
 		d.free.Store(1 << 50)
 		d.fs = d.freer.Defer(d, func() bool { return true })
 		d.must(mem.Mkdir("p", 0o755))

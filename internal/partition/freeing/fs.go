@@ -34,7 +34,7 @@ type deferringFS struct {
 // directory after removing it. Otherwise the segment is freed late, and in one piece.
 func (f *Freer) Defer(fsys vfs.FS, mayDefer func() bool) vfs.FS {
 	relieve := func(err error) bool { return vfs.IsOutOfFiles(err) && f.FreeAll() }
-	return &deferringFS{Retry: vfs.Retry{FS: fsys, Relieve: relieve}, freer: f, mayDefer: mayDefer}
+	return &deferringFS{FS: fsys, Relieve: relieve, freer: f, mayDefer: mayDefer}
 }
 
 // Remove implements vfs.FS.

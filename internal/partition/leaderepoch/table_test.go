@@ -59,7 +59,7 @@ func TestRead_EveryFlippedBitIsDamage(t *testing.T) {
 	mem := vfs.NewMem()
 	table := Table{
 		{topic.Partition{Topic: "a.b-c", Index: 3}, checkpoint.TopicID{1}}: {Epoch: 4, Start: 1 << 40, After: -1},
-		{Partition: topic.Partition{Topic: "no-id"}}:                       {Need: NeedRestored},
+		{Topic: "no-id"}: {Need: NeedRestored},
 	}
 	if err := errors.Join(mem.Mkdir("d", 0o755), table.Write(mem, "d")); err != nil {
 		t.Fatal(err)

@@ -120,7 +120,7 @@ func NewPlan(s *Source, o PlanOptions) (*Plan, error) {
 		first--
 	}
 	for indexed := true; ; {
-		p := &planner{indexed: indexed, Plan: Plan{Listing: listing, Epochs: epochs, Sealed: slices.Clone(listing.Segments[:first]), options: o}}
+		p := &planner{indexed: indexed, Listing: listing, Epochs: epochs, Sealed: slices.Clone(listing.Segments[:first]), options: o}
 		p.walk = Walk{Source: s, Listing: listing, Epochs: epochs.Entries, First: first, Visitor: p, SkipEmpty: true, Windows: o.Windows}
 		switch err := p.run(); {
 		case err == nil:

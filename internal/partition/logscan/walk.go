@@ -79,7 +79,7 @@ type Damage struct {
 // NewDamage describes offsets [offset, next) that are missing at a position of a segment.
 func NewDamage(f segment.SegmentFiles, pos, offset, next int64, cause error) *Damage {
 	return &Damage{Base: f.Base, To: pos,
-		CorruptionError: storage.CorruptionError{File: f.Paths[segment.KindLog], Pos: pos, Offset: offset, ReadableFrom: next, Err: cause}}
+		File: f.Paths[segment.KindLog], Pos: pos, Offset: offset, ReadableFrom: next, Err: cause}
 }
 
 // Run reads the log from the segment First on, and returns where it ends.

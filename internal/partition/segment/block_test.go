@@ -101,7 +101,7 @@ func TestBlocks_RoundOfManyPartitions(t *testing.T) {
 	entries, files := b.offsets.AppendTo(nil, 0), b.segment.env.Files
 	handles := make([]*Handle, 9000)
 	for i := range handles {
-		f := &filed{filedEntries: filedEntries{next: b.offsets.At(512)}, segment: b.segment}
+		f := &filed{next: b.offsets.At(512), segment: b.segment}
 		f.add(KindOffsetIndex, entries, 512)
 		handles[i] = &Handle{filedOffsets: f}
 	}

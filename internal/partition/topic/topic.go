@@ -38,16 +38,12 @@ type Partition = storage.TopicPartition
 // target of a replica move ("-delete", "-stray", "-future"), for the cluster metadata
 // log, and for all other names.
 func ParseDir(name string) (Partition, error) {
-	i := strings.LastIndexByte(name, '-')
-	if i <= 0 || i == len(name)-1 {
-		return Partition{}, fmt.Errorf("%w: %q", ErrNotPartition, name)
-	}
-	digits := name[i+1:]
+	topic, digits, _ := strings.CutLast(name, "-")
 	n, err := strconv.ParseInt(digits, 10, 32)
 	if err != nil || n < 0 || strconv.FormatInt(n, 10) != digits {
 		return Partition{}, fmt.Errorf("%w: %q", ErrNotPartition, name)
 	}
-	p := Partition{Topic: name[:i], Index: int32(n)}
+	p := Partition{Topic: topic, Index: int32(n)}
 	if p.Topic == ClusterMetadata || CheckName(p.Topic) != nil {
 		return Partition{}, fmt.Errorf("%w: %q", ErrNotPartition, name)
 	}

@@ -138,8 +138,8 @@ func (s *Rescue) Add(r *Recovery, key Key, lacks bool) (any bool) {
 	s.addFrames(r, key, lacks)
 	for _, p := range r.mapped[key] {
 		if p.Certain {
-			s.frames = append(s.frames, journal.RescueFrame{Data: p.Source, Frame: journal.Frame{Topic: key.Topic, Partition: key.Partition,
-				Kind: journal.KindBytes, Segment: p.Segment, Pos: p.Pos, Length: p.Length, First: p.First, Next: p.Next}})
+			s.frames = append(s.frames, journal.RescueFrame{Data: p.Source, Topic: key.Topic, Partition: key.Partition,
+				Kind: journal.KindBytes, Segment: p.Segment, Pos: p.Pos, Length: p.Length, First: p.First, Next: p.Next})
 		}
 	}
 	return len(s.frames) > before
@@ -148,7 +148,7 @@ func (s *Rescue) Add(r *Recovery, key Key, lacks bool) (any bool) {
 func (s *Rescue) addFrames(r *Recovery, key Key, lacks bool) {
 	s.frames = append(s.frames, r.frames[key]...)
 	if lacks {
-		s.frames = append(s.frames, journal.RescueFrame{Frame: journal.Frame{Topic: key.Topic, Partition: key.Partition, Kind: journal.KindLost}})
+		s.frames = append(s.frames, journal.RescueFrame{Topic: key.Topic, Partition: key.Partition, Kind: journal.KindLost})
 	}
 }
 

@@ -84,7 +84,7 @@ func TestTarget_OfBackupAndRestore(t *testing.T) {
 				}
 			}
 			clone := mem.KillClone()
-			r := &Restoration{Root: Root{Manifest: &datadir.Manifest{}}, FS: clone, Parallelism: 1, Fill: func(string) error { return nil }}
+			r := &Restoration{Manifest: &datadir.Manifest{}, FS: clone, Parallelism: 1, Fill: func(string) error { return nil }}
 			check("restore", clone, c.restore, r.Write(t.Context(), "a bucket", copyDir))
 			_, err = source.Snapshot(t.Context(), copyDir)
 			check("backup", mem, c.backup, err)

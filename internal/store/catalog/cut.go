@@ -87,13 +87,13 @@ func (c *Catalog) Cut(ctx context.Context) (*Cut, error) {
 	if i := slices.IndexFunc(members, func(p *partition) bool { return p.log == nil }); i >= 0 {
 		return nil, fmt.Errorf("%s is not available: %w", members[i].Partition, members[i].err)
 	}
-	cut := &Cut{syncLogs: c.SyncLogs, Root: Root{Manifest: c.copiedManifest(), Meta: meta, Spans: c.o.Clock.Spans()}}
+	cut := &Cut{syncLogs: c.SyncLogs, Manifest: c.copiedManifest(), Meta: meta, Spans: c.o.Clock.Spans()}
 	epochs, copies := c.epochs.forCopy(cut.Manifest, members), make([]loghost.Copy, len(members))
 	for i, p := range members {
 		cleaned := c.checkpoints.Cleaned(p.Partition) // first: the cleaner raises it after its swap
 		copies[i] = owner.Inside(p.log).BeginCopy()
 		cut.Partitions = append(cut.Partitions, &CutPartition{Log: p.log, copy: copies[i],
-			Bounds: Bounds{Partition: p.Partition, Cleaned: cleaned, Epoch: epochs[cut.Manifest.EpochKey(p.Partition)].Epoch}})
+			Partition: p.Partition, Cleaned: cleaned, Epoch: epochs[cut.Manifest.EpochKey(p.Partition)].Epoch})
 	}
 	anyLog.CutCopies(copies)
 	for _, p := range cut.Partitions {

@@ -74,8 +74,8 @@ func listPartitions(fsys vfs.FS, dir string, entries []fs.DirEntry) (found []Par
 // wrong partition or none, and only shows that there is a log.
 func ParseFuture(name string) (p topic.Partition, ok bool) {
 	name, ok = strings.CutSuffix(name, futureSuffix)
-	if i := strings.LastIndexByte(name, '.'); ok && i > 0 {
-		p, _ = topic.ParseDir(name[:i])
+	if dir, _, found := strings.CutLast(name, "."); ok && found {
+		p, _ = topic.ParseDir(dir)
 	}
 	return p, ok
 }

@@ -59,7 +59,7 @@ func HasCleanMark(fsys vfs.FS, dir string) bool {
 // Some returns a file system that shows a log directory with some of its partitions, for a
 // store to open: the others are not loaded, and may be damaged.
 func Some(fsys vfs.FS, dir string, wants func(topic.Partition) bool) vfs.FS {
-	return &someFS{Wrapper: vfs.Wrapper{FS: fsys}, dir: dir, wants: wants}
+	return &someFS{FS: fsys, dir: dir, wants: wants}
 }
 
 // someFS is safe for concurrent use if the FS under it is.
@@ -92,7 +92,7 @@ func checked(fsys vfs.FS, dir string, whole map[topic.Partition]int64) vfs.FS {
 	if len(whole) == 0 || !errors.Is(err, fs.ErrNotExist) {
 		return fsys
 	}
-	return &checkedFS{Wrapper: vfs.Wrapper{FS: fsys}, path: filepath.Join(dir, checkpoint.RecoveryPointFile), least: whole}
+	return &checkedFS{FS: fsys, path: filepath.Join(dir, checkpoint.RecoveryPointFile), least: whole}
 }
 
 // checkedFS raises recovery points. It is safe for concurrent use if the FS under it is.

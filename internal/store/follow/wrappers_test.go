@@ -9,5 +9,5 @@ import (
 
 func TestWrappers_PassOptionalMethodsOn(t *testing.T) {
 	vfstest.CheckWrapper(t, func(inner vfs.FS) vfs.FS { return Some(inner, "data", nil) })
-	vfstest.CheckWrapper(t, func(inner vfs.FS) vfs.FS { return &checkedFS{Wrapper: vfs.Wrapper{FS: inner}} })
+	vfstest.CheckWrapper(t, func(inner vfs.FS) vfs.FS { return &checkedFS{FS: inner} })
 }

@@ -34,8 +34,8 @@ func ReadRecorded(dir string) (all []Recorded, err error) {
 		return nil, err
 	}
 	for i := range passes {
-		r := Recorded{Dir: filepath.Join(dir, fmt.Sprint("pass-", i+1))}
-		r.Written = slices.DeleteFunc(slices.Clone(written), func(b *Batch) bool { return b.BaseOffset >= passes[i].Below })
+		r := Recorded{Dir: filepath.Join(dir, fmt.Sprint("pass-", i+1)),
+			Written: slices.DeleteFunc(slices.Clone(written), func(b *Batch) bool { return b.BaseOffset >= passes[i].Below })}
 		passes[i].Last = LastBatches(r.Written)
 		r.Passes = slices.Clone(passes[:i+1])
 		if r.Found, err = ReadDir(r.Dir); err != nil {

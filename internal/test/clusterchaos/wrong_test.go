@@ -150,19 +150,19 @@ func trueEvidence() *evidence {
 	}
 	c[partition{callsTopic, 0}] = []record{{0, "1"}, {1, "4"}, {2, "2"}}
 	for i, one := range []call{
-		{request: request{Verb: verbAppend, Value: 1}, answer: answer{Outcome: done, Offset: 0}},
-		{request: request{Verb: verbAppend, Value: 2}, answer: answer{Outcome: unknown}},
-		{request: request{Verb: verbAppend, Value: 3}, answer: answer{Outcome: unknown}},
-		{request: request{Verb: verbAppendIf, Value: 4, Expect: 1}, answer: answer{Outcome: done, Offset: 1}},
-		{request: request{Verb: verbAppendIf, Value: 5, Expect: 1}, answer: answer{Outcome: conflict, Offset: 2}},
-		{request: request{Verb: verbAppend, Value: 6}, answer: answer{Outcome: refused}},
-		{request: request{Verb: verbEnd}, answer: answer{Outcome: done, Offset: 3}},
-		{request: request{Verb: verbFetch}, answer: answer{Outcome: done, Offset: -1}},
-		{request: request{Verb: verbCommit, Value: 7}, answer: answer{Outcome: unknown}},
-		{request: request{Verb: verbCommit, Value: 8}, answer: answer{Outcome: unknown}},
-		{request: request{Verb: verbCommit, Value: 9}, answer: answer{Outcome: done}},
-		{request: request{Verb: verbFetch}, answer: answer{Outcome: done, Offset: 9}},
-		{request: request{Verb: verbFetch}, answer: answer{Outcome: done, Offset: 7}},
+		{Verb: verbAppend, Value: 1, Outcome: done, Offset: 0},
+		{Verb: verbAppend, Value: 2, Outcome: unknown},
+		{Verb: verbAppend, Value: 3, Outcome: unknown},
+		{Verb: verbAppendIf, Value: 4, Expect: 1, Outcome: done, Offset: 1},
+		{Verb: verbAppendIf, Value: 5, Expect: 1, Outcome: conflict, Offset: 2},
+		{Verb: verbAppend, Value: 6, Outcome: refused},
+		{Verb: verbEnd, Outcome: done, Offset: 3},
+		{Verb: verbFetch, Outcome: done, Offset: -1},
+		{Verb: verbCommit, Value: 7, Outcome: unknown},
+		{Verb: verbCommit, Value: 8, Outcome: unknown},
+		{Verb: verbCommit, Value: 9, Outcome: done},
+		{Verb: verbFetch, Outcome: done, Offset: 9},
+		{Verb: verbFetch, Outcome: done, Offset: 7},
 	} {
 		one.Begin, one.End = time.Duration(10*i), time.Duration(10*i+5)
 		e.calls = append(e.calls, one)

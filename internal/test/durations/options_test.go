@@ -94,7 +94,7 @@ func TestOptions_OfStore(t *testing.T) {
 
 func TestFetch_RestOfDeadline(t *testing.T) {
 	s := openStore(t, oncelog.Options{})
-	requests := []oncelog.FetchRequest{{TopicPartition: oncelog.TopicPartition{Topic: "jobs"}}}
+	requests := []oncelog.FetchRequest{{Topic: "jobs"}}
 	for range 200 {
 		for deadline := time.Now().Add(100 * time.Microsecond); time.Now().Before(deadline); {
 			results, err := s.Fetch(t.Context(), requests, oncelog.FetchOptions{WaitMax: time.Until(deadline)})

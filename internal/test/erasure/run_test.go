@@ -159,8 +159,7 @@ func (r *run) showing() (stores []*oncelog.Store) {
 // pass lets some time pass, in which batches arrive, the fault happens, and the machines that are due are searched.
 func (r *run) pass(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); {
-		time.Sleep(step)
-		synctest.Wait()
+		synctest.Sleep(step)
 		r.steps++
 		if r.isWatched {
 			r.watch()

@@ -13,7 +13,7 @@ import (
 // value for an absent row.
 func parse(from, until int64, steps string) *effect {
 	e := &effect{name: steps, from: from, until: until}
-	for _, word := range strings.Fields(steps) {
+	for word := range strings.FieldsSeq(steps) {
 		if err := e.add([]step{{Row: row(word[0] - 'x'), IsPut: word[1] == '<', Value: word[2:]}}); err != nil {
 			panic(err)
 		}

@@ -147,12 +147,12 @@ func (a *api) short(name string) string {
 	if short := a.names[name]; short != "" {
 		return short
 	}
-	i := strings.LastIndexByte(name, '.')
-	pkg, err := a.from.Import(name[:i])
+	folder, typeName, _ := strings.CutLast(name, ".")
+	pkg, err := a.from.Import(folder)
 	if err != nil {
 		return name
 	}
-	if o, ok := pkg.Scope().Lookup(name[i+1:]).(*types.TypeName); ok && o.IsAlias() {
+	if o, ok := pkg.Scope().Lookup(typeName).(*types.TypeName); ok && o.IsAlias() {
 		return a.typeOf(types.Unalias(o.Type()))
 	}
 	return name

@@ -168,8 +168,7 @@ func (h *history) must(name string, err error) {
 func (h *history) observe() {
 	began := time.Now()
 	for after := patience >> 12; after <= patience; after *= 4 {
-		time.Sleep(after - time.Since(began))
-		synctest.Wait()
+		synctest.Sleep(after - time.Since(began))
 		h.checkAwake()
 	}
 }

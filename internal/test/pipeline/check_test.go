@@ -4,8 +4,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/oncelog/oncelog"
 )
 
 // TestCheck_Wrong changes one thing in a correct state, and expects the matching error.
@@ -107,8 +105,8 @@ func soundScene() *scene {
 	p := &Plan{Input: Topic{Name: "in", Partitions: 1}, Outputs: []Topic{{Name: "out", Partitions: 2}}, Workers: 1}
 	s := &scene{plan: p, recovered: true, state: &State{Input: []int64{6}, Offsets: []int64{4}}}
 	s.state.Outputs = []Output{
-		{TopicPartition: oncelog.TopicPartition{Topic: "out"}},
-		{TopicPartition: oncelog.TopicPartition{Topic: "out", Index: 1}},
+		{Topic: "out"},
+		{Topic: "out", Index: 1},
 	}
 	s.notes = append(s.notes, Note{Kind: Fed, Next: 6})
 	try := func(a Attempt, from, next int64, shown bool, kinds ...NoteKind) {

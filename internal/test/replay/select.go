@@ -15,8 +15,7 @@ var owners = []string{"Topic", "Group", "TransactionalID", "User", "Name"}
 // lists of a response, at any depth.
 func keepMine(resp any, prefix string) {
 	v := reflect.Indirect(reflect.ValueOf(resp))
-	for i := range v.NumField() {
-		list := v.Field(i)
+	for _, list := range v.Fields() {
 		if list.Kind() != reflect.Slice || list.Type().Elem().Kind() != reflect.Struct {
 			continue
 		}

@@ -30,10 +30,9 @@ func CallFor(b batch.Batch) (Call, *batch.Draft) {
 		return call, nil
 	}
 	h := b.Header()
-	d := &batch.Draft{BuilderOptions: batch.BuilderOptions{
+	d := &batch.Draft{
 		BaseOffset: h.BaseOffset, Producer: h.Producer, BaseSequence: h.BaseSequence, LeaderEpoch: h.LeaderEpoch,
-		Transactional: h.IsTransactional(), Control: h.IsControl(), Timestamps: h.Timestamps(), Codec: h.Codec(),
-	}}
+		Transactional: h.IsTransactional(), Control: h.IsControl(), Timestamps: h.Timestamps(), Codec: h.Codec()}
 	var records batch.Records
 	defer records.Close()
 	for records.Reset(b); records.Next(); {

@@ -3,6 +3,7 @@ package sim
 import (
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -80,10 +81,8 @@ func (d *disk) fault(effect faultfs.Effect, err error) faultfs.Fault {
 		if d.Dead || d.failed || op.N < d.failAt || d.failEffect != effect || d.failErr != err {
 			return false
 		}
-		for _, k := range d.failKinds {
-			if k == op.Kind {
-				return d.hit(op)
-			}
+		if slices.Contains(d.failKinds, op.Kind) {
+			return d.hit(op)
 		}
 		return len(d.failKinds) == 0 && d.hit(op)
 	}}

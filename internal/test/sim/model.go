@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/test/cleanmodel"
 	"github.com/oncelog/oncelog/log"
@@ -114,7 +113,7 @@ func (p *partition) end() int64 {
 func (p *partition) push(e entry) {
 	p.log = append(p.log, e)
 	p.state.apply(&e.header, e.marker)
-	next := epoch{EpochEntry: checkpoint.EpochEntry{Epoch: e.header.LeaderEpoch, Start: e.header.BaseOffset}}
+	next := epoch{Epoch: e.header.LeaderEpoch, Start: e.header.BaseOffset}
 	if n := len(p.epochs); n > 0 && p.epochs[n-1].begun && p.epochs[n-1].Start == next.Start && p.epochs[n-1].Epoch < next.Epoch {
 		p.possibleEpochs = append(p.possibleEpochs, p.epochs[n-1]) // it applies again if the batch is lost
 	}

@@ -58,7 +58,7 @@ func TestCheckpoint_YieldsUnlessJournalFills(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				slow := &slowSyncs{Wrapper: vfs.Wrapper{FS: vfs.NewMem()}}
+				slow := &slowSyncs{FS: vfs.NewMem()}
 				s, err := oncelog.Open("data", oncelog.Options{FS: slow, JournalBytes: 2 << 20, RecoveryParallelism: 8})
 				must(t, err)
 				must(t, s.CreateTopic(t.Context(), "load", oncelog.TopicConfig{Partitions: partitions}))
@@ -89,7 +89,7 @@ func TestCheckpoint_YieldsUnlessJournalFills(t *testing.T) {
 func TestCheckpoint_ErasureRunsAtFullSpeed(t *testing.T) {
 	const partitions = 64
 	synctest.Test(t, func(t *testing.T) {
-		slow := &slowSyncs{Wrapper: vfs.Wrapper{FS: vfs.NewMem()}}
+		slow := &slowSyncs{FS: vfs.NewMem()}
 		s, err := oncelog.Open("data", oncelog.Options{FS: slow, JournalBytes: 16 << 20, RecoveryParallelism: 8})
 		must(t, err)
 		must(t, s.CreateTopic(t.Context(), "load", oncelog.TopicConfig{Partitions: partitions}))

@@ -37,7 +37,7 @@ type watchedFS struct {
 
 func newWatchedFS() *watchedFS {
 	mem := vfs.NewMem()
-	return &watchedFS{Wrapper: vfs.Wrapper{FS: mem}, mem: mem}
+	return &watchedFS{FS: mem, mem: mem}
 }
 
 func (w *watchedFS) Remove(name string) error {

@@ -69,8 +69,7 @@ func TestProducer_PendingRecord(t *testing.T) {
 				}
 			}
 			fsys.SetPlan(faultfs.Plan{})
-			time.Sleep(2 * time.Minute)
-			synctest.Wait()
+			synctest.Sleep(2 * time.Minute)
 			if got := len(valuesOf(t, s, oncelog.ReadUncommitted)); got != 1 {
 				t.Errorf("%d records in the log, want 1", got)
 			}

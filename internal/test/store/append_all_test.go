@@ -18,7 +18,7 @@ import (
 // randomDraft returns a draft that is usually the next one of a producer, and otherwise a
 // duplicate, out of order or invalid.
 func randomDraft(r *rand.Rand, now int64, next int32) *batch.Draft {
-	d := &batch.Draft{BuilderOptions: batch.BuilderOptions{Producer: batch.Producer{ID: 7}, BaseSequence: next}}
+	d := &batch.Draft{Producer: batch.Producer{ID: 7}, BaseSequence: next}
 	for range 1 + r.IntN(2) {
 		value := bytes.Repeat([]byte{byte(r.Uint32())}, []int{0, 100, 100, 100, 1000, 1000, 5000}[r.IntN(7)])
 		d.Records = append(d.Records, batch.DraftRecord{Timestamp: now + r.Int64N(100), Key: []byte("k"), Value: value})

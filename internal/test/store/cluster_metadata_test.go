@@ -3,6 +3,7 @@ package store
 import (
 	"encoding/binary"
 	"encoding/hex"
+	"maps"
 	"path"
 	"strconv"
 	"strings"
@@ -30,9 +31,7 @@ func writeClusterMetadata(t *testing.T, fsys oncelog.FS, dir string, partitions 
 			}
 		}
 	}
-	for name, n := range partitions {
-		counts[name] = n
-	}
+	maps.Copy(counts, partitions)
 	rest, err := hex.DecodeString(partitionRecordRest)
 	succeed(t, err)
 	var w batch.Builder

@@ -99,8 +99,7 @@ func (s *interrupted) copies() []string {
 }
 
 func (s *interrupted) awaitErasure() {
-	time.Sleep(erasedWithin + time.Millisecond)
-	synctest.Wait()
+	synctest.Sleep(erasedWithin + time.Millisecond)
 }
 
 // checkNoAlarm checks that verify finds neither damage nor a reason for a warning.
@@ -240,8 +239,7 @@ func TestUnackedCut_DamagedRun(t *testing.T) {
 		if s.put(batch.Plain, "second"); s.epoch() <= epoch {
 			t.Errorf("the leader epoch went from %d to %d", epoch, s.epoch())
 		}
-		time.Sleep(10 * time.Minute)
-		synctest.Wait()
+		synctest.Sleep(10 * time.Minute)
 		copies, warning := s.copies(), "the copy is temporary"
 		if len(copies) != 1 || !strings.Contains(s.logged.String(), copies[0]) || !strings.Contains(s.logged.String(), warning) {
 			t.Errorf("the copies are %v, and the warnings:\n%s", copies, &s.logged)
@@ -255,8 +253,7 @@ func TestUnackedCut_VanishedRun(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s := newInterrupted(t, oncelog.CleanupDelete)
 			s.crash(value)
-			time.Sleep(100 * time.Millisecond)
-			synctest.Wait()
+			synctest.Sleep(100 * time.Millisecond)
 			left := s.mem.CrashClone(vfs.CrashOptions{})
 			overwriteAt(t, left, journalPath, s.runPos, make([]byte, 4096))
 			if _, err := oncelog.Open("data", oncelog.Options{FS: left}); !errors.Is(err, oncelog.ErrJournalDamaged) {

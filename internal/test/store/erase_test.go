@@ -194,8 +194,7 @@ func TestErase_InTime(t *testing.T) {
 						e.must(e.CreateTopic(t.Context(), "other", config))
 						kept := remove(e, config)
 						e = happen(e)
-						time.Sleep(erasedWithin + time.Millisecond)
-						synctest.Wait()
+						synctest.Sleep(erasedWithin + time.Millisecond)
 						e.checkErased(kept)
 					})
 				})
@@ -210,8 +209,7 @@ func TestErase_NothingRemoved(t *testing.T) {
 		e := openErasing(t, vfs.NewMem(), oncelog.Options{})
 		e.must(e.CreateTopic(t.Context(), "t", oncelog.TopicConfig{SegmentBytes: 64 << 10}))
 		e.put(batch.Plain, secret)
-		time.Sleep(10 * time.Minute)
-		synctest.Wait()
+		synctest.Sleep(10 * time.Minute)
 		if paths := e.holding("data"); !slices.Contains(paths, "data/oncelog.journal") {
 			t.Errorf("the journal was erased: the value is only in %v", paths)
 		}

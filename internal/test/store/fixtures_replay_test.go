@@ -51,7 +51,7 @@ func replay(t testing.TB, batches []placedBatch) *replayed {
 func (r *replayed) producer(id int64, epoch int16) *replayedProducer {
 	p := r.producers[id]
 	if p == nil {
-		p = &replayedProducer{Producer: kafkadir.Producer{ID: id, CoordinatorEpoch: -1, TxnStart: -1, LastSequence: -1, Epoch: epoch}, lastOffset: -1}
+		p = &replayedProducer{ID: id, CoordinatorEpoch: -1, TxnStart: -1, LastSequence: -1, Epoch: epoch, lastOffset: -1}
 		r.producers[id] = p
 	}
 	if p.Epoch != epoch {

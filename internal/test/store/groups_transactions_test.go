@@ -153,13 +153,11 @@ func TestGroups_AbandonedTransaction(t *testing.T) {
 			t.Fatal(err)
 		}
 		newProducer(t, s, oncelog.ProducerOptions{TransactionalID: "heir"})
-		time.Sleep(29 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(29 * time.Second)
 		if _, err := committed(t, s, "g", true, partition(0)); !errors.Is(err, oncelog.ErrUnstable) || oncelog.ClassOf(err) != oncelog.ClassRetriable {
 			t.Errorf("while it is open: %v, %s", err, oncelog.ClassOf(err))
 		}
-		time.Sleep(12 * time.Second) // timeouts are checked every ten seconds
-		synctest.Wait()
+		synctest.Sleep(12 * time.Second) // timeouts are checked every ten seconds
 		wantCommitted(t, s, "g", partition(0), 5)
 		s.Close(context.Background())
 	})

@@ -369,7 +369,7 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 	"Coordinator.Work": func(ctx context.Context, b *hungBed) { b.store.Transactions().Work(ctx) },
 	"Coordinator.WriteMarkers": func(ctx context.Context, b *hungBed) {
 		b.store.Transactions().WriteMarkers(ctx, []txn.MarkerRequest{{
-			Marker: batch.Marker{Producer: b.transactor.ID()}, Partitions: []oncelog.TopicPartition{b.at},
+			Producer: b.transactor.ID(), Partitions: []oncelog.TopicPartition{b.at},
 		}})
 	},
 
@@ -435,8 +435,7 @@ func TestContext_HungDevice(t *testing.T) {
 		reflect.TypeFor[*oncelog.Partition](), reflect.TypeFor[*txn.Coordinator](), reflect.TypeFor[*oncelog.Queue](),
 		reflect.TypeFor[*oncelog.Table](),
 	} {
-		for m := range of.NumMethod() {
-			method := of.Method(m)
+		for method := range of.Methods() {
 			if method.Type.NumIn() < 2 || method.Type.In(1) != takesContext {
 				continue
 			}

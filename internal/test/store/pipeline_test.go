@@ -142,7 +142,7 @@ func TestRunPipeline_KeepsRecordsWhole(t *testing.T) {
 			if got := read("keyed"); len(got) != len(values) || !slices.Equal(got, read("control")) {
 				t.Errorf("%v: the %d records differ from those of a Producer", codec, len(got))
 			}
-			results := must(b.Fetch(t.Context(), []oncelog.FetchRequest{{TopicPartition: oncelog.TopicPartition{Topic: "out"}}}, oncelog.FetchOptions{}))
+			results := must(b.Fetch(t.Context(), []oncelog.FetchRequest{{Topic: "out"}}, oncelog.FetchOptions{}))
 			defer results[0].Close()
 			if got := must(batch.Parse(results[0].Bytes())).Codec(); got != codec {
 				t.Errorf("the output has the codec %v, want %v", got, codec)

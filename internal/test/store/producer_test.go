@@ -114,8 +114,7 @@ func TestProducer_Linger(t *testing.T) {
 		if _, err := p.Send(t.Context(), "t", message("", "a")); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(19 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(19 * time.Millisecond)
 		l, err := owner.Inside(s).Log(partition(0))
 		if err != nil {
 			t.Fatal(err)
@@ -123,8 +122,7 @@ func TestProducer_Linger(t *testing.T) {
 		if end := l.Frontiers().LogEnd; end != 0 {
 			t.Errorf("the log ends at %d too early", end)
 		}
-		time.Sleep(2 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(2 * time.Millisecond)
 		if end := l.Frontiers().LogEnd; end != 1 {
 			t.Errorf("the log ends at %d, want 1", end)
 		}

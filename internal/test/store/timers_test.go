@@ -130,8 +130,7 @@ func (b *timerBed) restart() {
 }
 
 func (b *timerBed) pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 // jump moves the clock, and lets the timers notice that.

@@ -325,8 +325,7 @@ func TestTransaction_Timeout(t *testing.T) {
 		if _, err := tx.Send(t.Context(), "t", message("", "late")); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		appendValues(t, s, 0, "other")
 		if got := valuesOf(t, s, oncelog.ReadCommitted); !slices.Equal(got, []string{"other"}) {
 			t.Errorf("shown are %q", got)

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/txn"
@@ -192,7 +191,7 @@ func TestTwoPhase_Mistakes(t *testing.T) {
 	wantRefusal(t, errorOf(p.Begin(ctx)), oncelog.ErrTxnOpen)
 	wantRefusal(t, p.Resolve(ctx, ""), oncelog.ErrTxnOpen)
 	c := m.Transactions()
-	marker := txn.MarkerRequest{Marker: batch.Marker{Producer: p.ID()}, Partitions: []oncelog.TopicPartition{partitionA}}
+	marker := txn.MarkerRequest{Producer: p.ID(), Partitions: []oncelog.TopicPartition{partitionA}}
 	for what, err := range map[string]error{
 		"send":           errorOf(tx.Send(ctx, "a", message("", "late"))),
 		"offsets":        tx.SendOffsets(ctx, "g-late", oncelog.OffsetOf(partitionA, 0)),

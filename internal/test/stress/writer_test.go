@@ -76,7 +76,7 @@ func newWriter(r *run, number int) *writer {
 	w := &writer{run: r, name: fmt.Sprintf("append of writer %d", number), number: number}
 	for _, t := range topics[:4] {
 		for i := range t.partitions {
-			w.partitions = append(w.partitions, &written{TopicPartition: oncelog.TopicPartition{Topic: t.name, Index: int32(i)}})
+			w.partitions = append(w.partitions, &written{Topic: t.name, Index: int32(i)})
 		}
 	}
 	return w

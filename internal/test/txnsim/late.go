@@ -4,7 +4,6 @@ import (
 	"errors"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/txn"
@@ -90,7 +89,7 @@ func (h *history) lateEnd(r request) {
 // lateMarker writes a marker again that the end of a transaction wrote.
 func (h *history) lateMarker(r request) {
 	h.count.Late++
-	m := txn.MarkerRequest{Marker: batch.Marker{Producer: r.next, Commit: r.commit, Timestamp: h.now}, TV2: true}
+	m := txn.MarkerRequest{Producer: r.next, Commit: r.commit, Timestamp: h.now, TV2: true}
 	for _, tp := range h.partitions {
 		if _, ok := r.transaction.first[tp]; ok {
 			m.Partitions = append(m.Partitions, tp)

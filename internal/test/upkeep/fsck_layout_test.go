@@ -224,8 +224,8 @@ func TestLayout_RestoreTarget(t *testing.T) {
 			} else if row.Name != layout.Manifest {
 				d.ok(vfs.Replace(d.mem, entry, garbage))
 			}
-			r := catalog.Restoration{FS: d.mem, Now: time.Now, Parallelism: 1, Fill: func(string) error { return nil }}
-			r.Manifest = &datadir.Manifest{}
+			r := catalog.Restoration{FS: d.mem, Now: time.Now, Parallelism: 1, Fill: func(string) error { return nil },
+				Manifest: &datadir.Manifest{}}
 			err := r.Write(t.Context(), "a bucket", dir)
 			if isRefused := errors.Is(err, oncelog.ErrSnapshotTarget); isRefused != (row.Restore == layout.Refuses) {
 				t.Fatalf("the restore returns %v", err)

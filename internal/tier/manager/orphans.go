@@ -180,7 +180,7 @@ func (j *judge) retire(ctx context.Context, names []tier.Name) error {
 				if orphan, err := m.isOrphan(n); err != nil {
 					return nil, err
 				} else if orphan {
-					e := tier.Entry{Name: n, Details: tier.Details{Retired: min(j.listed[n].modified, m.now()), RetiredAt: end}}
+					e := tier.Entry{Name: n, Retired: min(j.listed[n].modified, m.now()), RetiredAt: end}
 					records = append(records, e.Record())
 				}
 			}

@@ -181,7 +181,7 @@ func (m *Manager) runJob(ctx context.Context, s tier.Session, j *job) error {
 	if err := skipFiller(&source, j.from); err != nil {
 		return err
 	}
-	e := tier.Entry{Name: tier.Name{History: s.History, Key: tier.KeyOf(j.log), Base: source.Base, Next: source.Next, Random: tier.NewID()}}
+	e := tier.Entry{History: s.History, Key: tier.KeyOf(j.log), Base: source.Base, Next: source.Next, Random: tier.NewID()}
 	source.Name = e.Name.String()
 	m.state.pending.Store(e.Name, nil)
 	defer m.state.pending.Delete(e.Name)

@@ -84,7 +84,7 @@ func (b *builder) partition(src source) (*saved, error) {
 	p := &partition{Topic: src.Topic, Index: src.Index, Start: src.Start, End: src.End, Cleaned: src.Cleaned, Epoch: src.Epoch,
 		Rewritten: src.Files.Rewritten(), TieredBytes: src.tiered.Bytes, SnapshotAt: at}
 	for i, in := range segments {
-		k := knownSegment{savedSegment: savedSegment{Base: in.Base}, next: src.End, closed: i < len(segments)-1}
+		k := knownSegment{Base: in.Base, next: src.End, closed: i < len(segments)-1}
 		if k.closed {
 			k.next = segments[i+1].Base
 		}

@@ -25,7 +25,7 @@ func TestKeptRuns_BoundsRunsAndUploads(t *testing.T) {
 			for _, r := range runs[kept:] {
 				n += r.Size
 			}
-			runs, uploaded = append(runs[:kept], run{extent: extent{content: content{Size: n}}}), uploaded+n
+			runs, uploaded = append(runs[:kept], run{Size: n}), uploaded+n
 			// Sizes from 61 bytes to 4 MiB are in 6 classes, and each has at most 7 runs.
 			if most := 6*7 + 8*size/(packBytes/4); int64(len(runs)) > most {
 				t.Fatalf("%s: %d bytes are in %d runs, want at most %d", name, size, len(runs), most)

@@ -64,7 +64,7 @@ func Restore(ctx context.Context, b bucket.Bucket, dir string, o RestoreOptions)
 	}
 	id.History = tier.NewID()
 	r := &catalog.Restoration{FS: o.FS, Now: o.Now, Parallelism: readersDefault,
-		Root: catalog.Root{Manifest: p.manifest.WithProperties(map[string]string{tier.Property: id.String()}), Meta: p.Meta, Spans: p.Spans}}
+		Manifest: p.manifest.WithProperties(map[string]string{tier.Property: id.String()}), Meta: p.Meta, Spans: p.Spans}
 	for _, part := range p.Partitions {
 		r.Partitions = append(r.Partitions, catalog.Restored{Bounds: part.bounds(), LocalStart: part.Segments[0].Base})
 	}

@@ -200,8 +200,8 @@ func (h *History) take(ctx context.Context, c candidate, whole bool) (bool, erro
 	if err != nil || last == nil && c.Next > h.local.First || h.original(ours) && !same(ours, last) {
 		return false, err
 	}
-	e := tier.Entry{Name: c.Name, Details: tier.Details{Size: info.Size, MaxTimestamp: info.MaxTimestamp, IndexSize: info.IndexSize,
-		IndexCRC: info.IndexCRC, Uploaded: max(c.modified, 1)}}
+	e := tier.Entry{Name: c.Name, Size: info.Size, MaxTimestamp: info.MaxTimestamp, IndexSize: info.IndexSize,
+		IndexCRC: info.IndexCRC, Uploaded: max(c.modified, 1)}
 	if last != nil {
 		e.LastCRC = last.CRC()
 	}

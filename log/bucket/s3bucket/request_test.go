@@ -90,8 +90,7 @@ func TestRequest_SlowIsNotStalled(t *testing.T) {
 				t.Fatalf("%T: %v, %v", body, err, r.ctx.Err())
 			}
 		}
-		time.Sleep(stallMax + 1)
-		synctest.Wait()
+		synctest.Sleep(stallMax + 1)
 		wantError(t, r.explain(io.EOF), errStalled, "for 30s")
 	})
 }

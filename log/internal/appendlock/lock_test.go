@@ -230,8 +230,7 @@ func TestLock_TurnsFollowTheArrival(t *testing.T) {
 		cancel()
 		synctest.Wait()
 		release()
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if want := []int{1, 2, 3, 5, 6}; !slices.Equal(order, want) {
 			t.Errorf("the appends entered in the order %v, want %v", order, want)
 		}

@@ -54,8 +54,7 @@ func TestWakeQueue_Steps(t *testing.T) {
 						}
 					}
 					q.add(list)
-					time.Sleep(stepsPause / 2)
-					synctest.Wait()
+					synctest.Sleep(stepsPause / 2)
 					if n := wokenOf(t, list); n != len(list) || yields != c.yields || q.isPaused() != (yields < steps) {
 						t.Errorf("woke %d of %d with %d yields, want %d; paused: %v", n, len(list), yields, c.yields, q.isPaused())
 					}

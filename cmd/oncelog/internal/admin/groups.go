@@ -156,8 +156,8 @@ func (s *surveyor) measureLag(l *partitionLag) bool {
 
 // sumLags returns the state of a group that has these lags.
 func (s *surveyor) sumLags(status brokerstatus.Group, lags []partitionLag) groupState {
-	g := groupState{Group: status, ByTopic: map[string]topicLag{}}
-	g.Unassessed = s.Follows() && len(lags) == 0 && !status.Share
+	g := groupState{Group: status, ByTopic: map[string]topicLag{},
+		Unassessed: s.Follows() && len(lags) == 0 && !status.Share}
 	for _, l := range lags {
 		t := g.ByTopic[l.Partition.Topic]
 		g.add(l.lagSum)

@@ -258,7 +258,7 @@ func TestPage_UnknownIsNotZero(t *testing.T) {
 	status := &cluster.Status{Node: 1, Leader: -1, Members: []cluster.MemberStatus{
 		{Node: 1, Voter: true, Alive: true, LastContact: now, FreeBytes: -1},
 		{Node: 2, Voter: true, LastContact: now, Lag: 3}}}
-	s := &surveyor{survey: &survey{counters: counters{At: now, Cluster: status},
+	s := &surveyor{survey: &survey{At: now, Cluster: status,
 		Topics: []topicState{{Name: "a", Partitions: 1, Unreadable: 1},
 			{Name: "b", Partitions: 2, Unreadable: 1, Bytes: 70, Offsets: 1}},
 		Holders: []*holder{{Held: []heldPartition{{Offsets: 1}}}}}}

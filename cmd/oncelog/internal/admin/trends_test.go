@@ -8,7 +8,6 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
-	"github.com/oncelog/oncelog/internal/brokerstatus"
 )
 
 func valuesOf(c curve) string {
@@ -20,7 +19,7 @@ func valuesOf(c curve) string {
 }
 
 func groupWithLag(name string, lag lagSum) groupState {
-	return groupState{Group: brokerstatus.Group{Name: name}, lagSum: lag}
+	return groupState{Name: name, lagSum: lag}
 }
 
 // TestTrends_Gaps: a value that is not known leaves a gap, and so does a counter that begins anew.
@@ -57,7 +56,7 @@ func TestTrends_Bounded(t *testing.T) {
 	const readingsMax = int(historyLength/trendStep) + 1
 	now := time.Now()
 	for round := range readingsMax + 5 {
-		s := &survey{counters: counters{At: now.Add(time.Duration(round) * trendStep)}}
+		s := &survey{At: now.Add(time.Duration(round) * trendStep)}
 		s.Groups = append(s.Groups, groupWithLag("furthest", lagSum{Lag: 9}))
 		for i := range trendsMax + 10 {
 			s.Groups = append(s.Groups, groupWithLag(fmt.Sprint(round, "/", i), lagSum{Lag: 1}))
@@ -79,7 +78,7 @@ func TestTrends_Bounded(t *testing.T) {
 		}
 	}
 	for round := range readingsMax + 1 { // all groups are deleted
-		all.add(&survey{counters: counters{At: now.Add(time.Hour + time.Duration(round)*trendStep)}})
+		all.add(&survey{At: now.Add(time.Hour + time.Duration(round)*trendStep)})
 	}
 	if len(set.byName) != 0 {
 		t.Errorf("%d deleted groups still have a trend", len(set.byName))

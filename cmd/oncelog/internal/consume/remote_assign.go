@@ -174,7 +174,7 @@ func (r *remoteConsumer) listPartitions(ctx context.Context, name string) (all [
 	}
 	err = cmp.Or(startErr, endErr, err) // After an error some partitions are missing.
 	for _, index := range numbers {
-		p := listedPartition{Partition: topic.Partition{Topic: name, Index: index}}
+		p := listedPartition{Topic: name, Index: index}
 		var failed error
 		offset := func(listed kadm.ListedOffsets) int64 {
 			o, found := listed.Lookup(name, index)

@@ -56,7 +56,7 @@ func (c *consumer) checkShare(flags *pflag.FlagSet) error {
 // of the partitions that have none.
 func (c *consumer) runShare(ctx context.Context, places bool) (err error) {
 	c.isolation = log.ReadUncommitted // It applies only to --from. The group's own level selects the records.
-	s := &shareConsumer{remoteConsumer: remoteConsumer{consumer: c}}
+	s := &shareConsumer{consumer: c}
 	if s.client, err = c.broker.Connect(ctx); err != nil {
 		return err
 	}

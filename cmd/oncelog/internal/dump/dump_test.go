@@ -41,7 +41,7 @@ func dumpOf(t testing.TB, fsys vfs.FS, format string, paths ...string) (stdout, 
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := &dumper{fs: fsys, Session: ui.Session{Out: o, Stderr: &errs, Progress: &ui.Progress{}}, records: true, auto: true}
+	d := &dumper{fs: fsys, Out: o, Stderr: &errs, Progress: &ui.Progress{}, records: true, auto: true}
 	if err := d.run(paths); err != nil {
 		code = ui.ExitCode(err)
 	}
@@ -190,7 +190,7 @@ func TestDump_OutputFails(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		d := &dumper{fs: mem, Session: ui.Session{Out: o, Stderr: io.Discard, Progress: &ui.Progress{}}, records: true}
+		d := &dumper{fs: mem, Out: o, Stderr: io.Discard, Progress: &ui.Progress{}, records: true}
 		err = d.run([]string{"t-0"})
 		if ui.ExitCode(err) != ui.ExitFailed || !strings.Contains(err.Error(), "write the output: no space left") {
 			t.Errorf("%s: got %v", format, err)
@@ -224,7 +224,7 @@ func BenchmarkDump(b *testing.B) {
 				if err != nil {
 					b.Fatal(err)
 				}
-				d := &dumper{fs: mem, Session: ui.Session{Out: o, Stderr: io.Discard, Progress: &ui.Progress{}}, records: true}
+				d := &dumper{fs: mem, Out: o, Stderr: io.Discard, Progress: &ui.Progress{}, records: true}
 				if err := d.run([]string{"00000000000000000000.log"}); err != nil {
 					b.Fatal(err)
 				}

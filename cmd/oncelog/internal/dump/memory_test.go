@@ -19,7 +19,7 @@ func dumpIn(t testing.TB, fsys vfs.FS, paths ...string) (kinds map[string][]clit
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := &dumper{fs: fsys, Session: ui.Session{Out: o, Stderr: &errs, Progress: &ui.Progress{}}, auto: true}
+	d := &dumper{fs: fsys, Out: o, Stderr: &errs, Progress: &ui.Progress{}, auto: true}
 	err = d.run(paths)
 	return clitest.ObjectsByKind(t, out.Bytes()), errs.String(), err
 }

@@ -66,7 +66,7 @@ func readOffsetFile(path string, stdin io.Reader, group string, old bool) (offse
 
 // parseOffsetFile parses the formats that the help of 'group reset' lists.
 func parseOffsetFile(b []byte, group string, old bool) (offsetFile, error) {
-	p := offsetParser{offsetFile: offsetFile{offsets: positions{}, applied: positions{}}, old: old}
+	p := offsetParser{offsets: positions{}, applied: positions{}, old: old}
 	content := withoutRemarks(string(textfile.Decode(b)))
 	var err error
 	if start := strings.TrimSpace(content); strings.HasPrefix(start, "{") || strings.HasPrefix(start, "[") {
@@ -282,7 +282,7 @@ func (p *offsetParser) parseExport(lines []string, group string) error {
 		if err == nil {
 			target := p
 			if named["group"] != group {
-				target = &offsetParser{offsetFile: offsetFile{offsets: positions{}}}
+				target = &offsetParser{offsets: positions{}}
 			}
 			delete(named, "group") // The file is not the output of a reset of that group.
 			err = target.add(named)

@@ -15,7 +15,6 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/remote"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/basics/sharetag"
-	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/grouplag"
 )
 
@@ -67,7 +66,7 @@ func (s broker) progress(ctx context.Context, name string) (all []progress, err 
 }
 
 func progressOf(name string, a *kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition) (progress, error) {
-	p := progress{Partition: topic.Partition{Topic: name, Index: a.Partition}, start: a.StartOffset, end: -1, backlog: a.Lag}
+	p := progress{Topic: name, Index: a.Partition, start: a.StartOffset, end: -1, backlog: a.Lag}
 	err := kerr.ErrorForCode(a.ErrorCode)
 	a.UnknownTags.Each(func(tag uint32, text []byte) {
 		if tag == sharetag.Describe {

@@ -29,7 +29,7 @@ func recoverOf(ctx context.Context, t testing.TB, fsys vfs.FS, dir string) (kind
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &recovery{fs: fsys, dir: dir, Session: ui.Session{Out: o, Stderr: &errs}, watch: recoveryWatch{progress: &ui.Progress{}}}
+	r := &recovery{fs: fsys, dir: dir, Out: o, Stderr: &errs, watch: recoveryWatch{progress: &ui.Progress{}}}
 	err = r.run(ctx)
 	return clitest.ObjectsByKind(t, out.Bytes()), errs.String(), err
 }
@@ -271,7 +271,7 @@ func TestRecover_AcceptForeign(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &recovery{fs: mem, dir: "data", Session: ui.Session{Out: o, Stderr: &out}, acceptForeign: true, watch: recoveryWatch{progress: &ui.Progress{}}}
+	r := &recovery{fs: mem, dir: "data", Out: o, Stderr: &out, acceptForeign: true, watch: recoveryWatch{progress: &ui.Progress{}}}
 	if err := r.run(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -22,7 +22,7 @@ type InterruptibleFS struct {
 
 // Interruptible returns a file system that stops with ctx, and calls read for every read.
 func Interruptible(ctx context.Context, fsys vfs.FS, read func(n int)) *InterruptibleFS {
-	return &InterruptibleFS{Wrapper: vfs.Wrapper{FS: fsys}, ctx: ctx, read: read}
+	return &InterruptibleFS{FS: fsys, ctx: ctx, read: read}
 }
 
 // release makes the file system ignore the context from now on.

@@ -9,7 +9,6 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/store/kraft"
 	"github.com/oncelog/oncelog/log"
 )
@@ -36,7 +35,7 @@ func TestRepair_ReplicasElsewhere(t *testing.T) {
 	damaged, sound := log.RepairPlan{Steps: []log.RepairStep{{}}}, log.RepairPlan{}
 	damaged.Partition, sound.Partition = oncelog.TopicPartition{Topic: "a"}, oncelog.TopicPartition{Topic: "a", Index: 1}
 	var stderr bytes.Buffer
-	r := repair{dir: dir, Session: ui.Session{Stderr: &stderr}, report: &oncelog.RepairReport{Partitions: []oncelog.PartitionRepair{{RepairPlan: damaged}, {RepairPlan: sound}}}}
+	r := repair{dir: dir, Stderr: &stderr, report: &oncelog.RepairReport{Partitions: []oncelog.PartitionRepair{{RepairPlan: damaged}, {RepairPlan: sound}}}}
 	r.warnReplicated()
 	if got := stderr.String(); !strings.HasPrefix(got, "oncelog: a-0 has 2 replicas: ") || strings.Count(got, "\n") != 1 {
 		t.Errorf("printed %q", got)

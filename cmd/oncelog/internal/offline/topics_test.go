@@ -20,7 +20,7 @@ func topicsOf(t testing.TB, fsys vfs.FS, dirs ...string) (partitions []clitest.O
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := &topicsListing{fs: fsys, partitions: true, Session: ui.Session{Out: o, Stderr: io.Discard, Progress: &ui.Progress{}}}
+	l := &topicsListing{fs: fsys, partitions: true, Out: o, Stderr: io.Discard, Progress: &ui.Progress{}}
 	err = l.run(dirs)
 	return clitest.ObjectsByKind(t, out.Bytes())["partition"], err
 }

@@ -29,7 +29,7 @@ func verifyOf(ctx context.Context, t testing.TB, fsys vfs.FS, dirs ...string) (k
 	if err != nil {
 		t.Fatal(err)
 	}
-	v := &verification{fs: fsys, Session: ui.Session{Out: o, Stderr: &errs, Progress: &ui.Progress{}}}
+	v := &verification{fs: fsys, Out: o, Stderr: &errs, Progress: &ui.Progress{}}
 	err = v.run(ctx, dirs)
 	return clitest.ObjectsByKind(t, out.Bytes()), errs.String(), err
 }
@@ -261,7 +261,7 @@ func TestVerify_OutputFails(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		v := &verification{fs: vfs.Machine(), Session: ui.Session{Out: o, Stderr: io.Discard, Progress: &ui.Progress{}}}
+		v := &verification{fs: vfs.Machine(), Out: o, Stderr: io.Discard, Progress: &ui.Progress{}}
 		err = v.run(t.Context(), []string{filepath.Join(clitest.KafkaDir, "txn/data")})
 		if ui.ExitCode(err) != ui.ExitFailed || !strings.Contains(err.Error(), "write the output: no space left") {
 			t.Errorf("%s: got %v", format, err)

@@ -93,13 +93,13 @@ func (s *serving) addListedUsers(users, passwords settings.Value) {
 func (s *serving) setLimitsOfHosts(v settings.Value) {
 	s.options.ConnectionsOfHosts = map[netip.Prefix]int{}
 	for _, part := range v.List(",") {
-		at := strings.LastIndexByte(part, ':')
-		most, err := strconv.Atoi(strings.TrimSpace(part[at+1:]))
-		if at < 1 || err != nil || most < 0 {
+		host, number, _ := strings.CutLast(part, ":")
+		most, err := strconv.Atoi(strings.TrimSpace(number))
+		if host == "" || err != nil || most < 0 {
 			v.WantPart(part, "host:number")
 			continue
 		}
-		list, err := addressesOf(strings.Trim(part[:at], "[] \t"))
+		list, err := addressesOf(strings.Trim(host, "[] \t"))
 		if err != nil {
 			v.WantPart(part, "an IP address or a name that can be resolved")
 		}

@@ -87,7 +87,7 @@ func (s broker) transaction(ctx context.Context, id string) (*transaction, error
 func (s broker) participants(ctx context.Context, t *transaction) (all []participant, err error) {
 	e, err := s.Extents(ctx, t.partitionSet().Topics())
 	for _, tp := range t.partitions {
-		all = append(all, participant{Partition: tp, blocked: blocked{Extent: e.Of(tp.Topic, tp.Index)}, first: -1})
+		all = append(all, participant{Partition: tp, Extent: e.Of(tp.Topic, tp.Index), first: -1})
 	}
 	return all, err
 }

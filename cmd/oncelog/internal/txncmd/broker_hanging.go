@@ -29,10 +29,9 @@ func (s broker) findHanging(ctx context.Context, q *hangingQuery) (rows []hangin
 	}
 	e, err := s.Extents(ctx, slices.Compact(topics))
 	for _, p := range found {
-		h := hanging{blocked: blocked{Extent: e.Of(p.Topic, p.Partition)}, Hanging: txn.Hanging{
+		h := hanging{Extent: e.Of(p.Topic, p.Partition),
 			Partition: topic.Partition{Topic: p.Topic, Index: p.Partition}, First: p.CurrentTxnStartOffset,
-			Producer: batch.Producer{ID: p.ProducerID, Epoch: p.ProducerEpoch}, Last: time.UnixMilli(p.LastTimestamp),
-		}}
+			Producer: batch.Producer{ID: p.ProducerID, Epoch: p.ProducerEpoch}, Last: time.UnixMilli(p.LastTimestamp)}
 		if q.end {
 			failed := s.endHanging(ctx, &p)
 			h.ended, err = failed == nil, errors.Join(err, failed)

@@ -87,7 +87,7 @@ func TestPlainLen_EveryPairOfBytes(t *testing.T) {
 
 // slowInert is appendInert without a fast path. It leaves the characters of keep as they are.
 func slowInert(text, keep string) (inert string) {
-	for _, c := range strings.Split(text, "") {
+	for c := range strings.SplitSeq(text, "") {
 		r, _ := utf8.DecodeRuneInString(c)
 		if !utf8.ValidString(c) || (acts(r) && !strings.Contains(keep, c)) {
 			c = strings.Trim(strconv.Quote(c), `"`)

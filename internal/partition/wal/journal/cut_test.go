@@ -266,7 +266,7 @@ func TestWake_AfterUnlockOnManyCores(t *testing.T) {
 		mem := vfs.NewMem()
 		mem.SetTuning(vfs.Tuning{CutBytes: cut})
 		j := started(t, Options{FS: mem, Manual: true})
-		m := &lockWatcher{waitingLog: waitingLog{t: t, j: j, memory: make([]byte, waitingBatch)}}
+		m := &lockWatcher{t: t, j: j, memory: make([]byte, waitingBatch)}
 		m.handle = j.Join([16]byte{}, 0, m)
 		m.publish(0, nil)
 		j.Run()

@@ -60,13 +60,11 @@ func TestDelay(t *testing.T) {
 			end := l.publish(0, nil)
 			time.Sleep(FlushInterval / 2)
 			end = max(end, l.publish(0, nil)) // does not restart the delay
-			time.Sleep(FlushInterval/2 - 1)
-			synctest.Wait()
+			synctest.Sleep(FlushInterval/2 - 1)
 			if l.isDurable() == end {
 				t.Error("flushed before the delay")
 			}
-			time.Sleep(1 * time.Nanosecond)
-			synctest.Wait()
+			synctest.Sleep(1 * time.Nanosecond)
 			if l.isDurable() != end {
 				t.Errorf("durable to %d of %d after the delay", l.isDurable(), end)
 			}
@@ -86,8 +84,7 @@ func TestDelay_EndsDuringFlush(t *testing.T) {
 		go func() { must(t, l.wait(first)) }()
 		synctest.Wait() // during its sync
 		end := l.publish(0, nil)
-		time.Sleep(20 * FlushInterval)
-		synctest.Wait()
+		synctest.Sleep(20 * FlushInterval)
 		if l.isDurable() != end {
 			t.Errorf("durable to %d of %d after the second flush", l.isDurable(), end)
 		}
@@ -355,7 +352,7 @@ func TestDurable_OrderOfPublishing(t *testing.T) {
 	var heard []int64
 	var members [2]*orderedMember
 	for i := range members {
-		m := &orderedMember{heard: &heard, waitingLog: waitingLog{t: t, id: int32(i + 1), memory: make([]byte, 1<<10)}}
+		m := &orderedMember{heard: &heard, t: t, id: int32(i + 1), memory: make([]byte, 1<<10)}
 		m.handle = j.Join([16]byte{}, m.id, m)
 		members[i] = m
 	}

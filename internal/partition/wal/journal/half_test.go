@@ -26,8 +26,7 @@ func TestFree_BothHalvesFull(t *testing.T) {
 			l.publish(0, nil)
 		}
 		end := l.publish(0, nil)
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		if s := j.Stats(); s.Stalls != 1 || full.Load() != 2 || s.Runs != 14 {
 			t.Errorf("%+v, reported %d times", s, full.Load())
 		}

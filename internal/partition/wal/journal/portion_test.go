@@ -32,7 +32,7 @@ func TestPortions_WrittenInParallel(t *testing.T) {
 		all.Add(logs)
 		var members [logs]*portionLog
 		for i := range members {
-			m := &portionLog{waitingLog: waitingLog{t: t}, write: func() bool {
+			m := &portionLog{t: t, write: func() bool {
 				all.Done()
 				all.Wait()
 				return i != declining
@@ -87,7 +87,7 @@ func TestPortions_JoinLargeOne(t *testing.T) {
 		must(t, err)
 		written := make([]bool, len(c.sizes))
 		for i, size := range c.sizes {
-			m := &portionLog{waitingLog: waitingLog{t: t}, write: func() bool {
+			m := &portionLog{t: t, write: func() bool {
 				written[i] = true
 				return true
 			}}
@@ -128,7 +128,7 @@ func TestPortions_SoonerWithManyPartitions(t *testing.T) {
 		j := started(t, Options{FS: mem, Manual: true})
 		written := 0
 		for i := range c.busy {
-			m := &portionLog{waitingLog: waitingLog{t: t}, write: func() bool {
+			m := &portionLog{t: t, write: func() bool {
 				written++
 				return true
 			}}

@@ -60,7 +60,7 @@ func (c *Contents) Owners() (owners []Owner, all bool, err error) {
 	for i := range min(n, ownersMax) {
 		b := block[ownersPos+4+i*ownerBytes:]
 		owners = append(owners, Owner{Frames: int(binary.LittleEndian.Uint32(b[20:])),
-			Key: Key{Topic: [16]byte(b[:16]), Partition: int32(binary.LittleEndian.Uint32(b[16:]))}})
+			Topic: [16]byte(b[:16]), Partition: int32(binary.LittleEndian.Uint32(b[16:]))})
 	}
 	return owners, n <= ownersMax && (n > 0 || h.runs == 0), nil
 }

@@ -22,8 +22,8 @@ func rescued(c *Contents) []RescueFrame {
 
 func large(size int) RescueFrame {
 	return RescueFrame{
-		Frame: Frame{Kind: KindBytes, Length: int64(size), Next: 1},
-		Data:  bytes.NewReader(bytes.Repeat([]byte("large"), size/5+1)),
+		Kind: KindBytes, Length: int64(size), Next: 1,
+		Data: bytes.NewReader(bytes.Repeat([]byte("large"), size/5+1)),
 	}
 }
 

@@ -17,7 +17,7 @@ type publisher struct {
 }
 
 func newPublisher(t *testing.T, j *Journal, partition int32, write func() bool) *publisher {
-	p := &publisher{portionLog: portionLog{waitingLog: waitingLog{t: t}, write: write}}
+	p := &publisher{t: t, write: write}
 	p.handle = j.Join([16]byte{}, partition, p)
 	return p
 }
