@@ -1,6 +1,7 @@
 package s3bucket
 
 import (
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net/http"
@@ -69,6 +70,9 @@ func (b *Bucket) translate(err error) error {
 	if noKeys, ok := errors.AsType[*keysError](err); ok {
 		return noKeys
 	}
+	if unknown, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
+		return fmt.Errorf("the server is not trusted: %w; set AWS_CA_BUNDLE to the PEM file of its certificate authority", unknown)
+	}
 	if unsent, ok := errors.AsType[*url.Error](err); ok {
 		return fmt.Errorf("the request to the server has failed: %w", unsent.Err)
 	}
@@ -87,7 +91,9 @@ func (b *Bucket) translate(err error) error {
 		b.keys.rejected.Store(true)
 	}
 	text := fmt.Sprintf("status %d, %s", response.HTTPStatusCode(), shorten(said))
-	if m.advice != "" {
+	if code == "AccessDenied" && strings.Contains(strings.ToLower(said), "kms") {
+		text += "; allow kms:GenerateDataKey and kms:Decrypt for the bucket's key"
+	} else if m.advice != "" {
 		text += "; " + m.advice
 	}
 	if region := response.Response.Header.Get("X-Amz-Bucket-Region"); region != "" && m == wrongRegion {

@@ -80,7 +80,7 @@ func TestOpen_PrivateAuthority(t *testing.T) {
 	server.EnableHTTP2 = true
 	server.StartTLS()
 	defer server.Close()
-	wantError(t, probe(t, open(t, server.URL, "")), nil, "certificate")
+	wantError(t, probe(t, open(t, server.URL, "")), nil, "AWS_CA_BUNDLE")
 	file := filepath.Join(t.TempDir(), "authority.pem")
 	must(t, os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
 	t.Setenv("AWS_CA_BUNDLE", file)
