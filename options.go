@@ -108,7 +108,7 @@ type Options struct {
 	BacklogBytesMax int64
 	// RetentionInterval is the time between two retention checks. The default is 5 minutes. If a
 	// run appends records to an existing store, its first check comes within 30 s of that, or in Close. An
-	// interval of more than a day turns this off, and with it all overdue work in Close.
+	// interval of more than a day turns this off, and with it all pending cleanup in Close.
 	RetentionInterval time.Duration
 	// ProducerExpiration is the time after which the state of an idle producer is removed. The
 	// default is 24 hours.

@@ -451,7 +451,7 @@ type RestoreOptions struct {
 // copy, so a part of it never opens. Restore needs only read access. If it may, it stores one small object,
 // which keeps the original from deleting the point during the call, and the tiered segments that the
 // restored store needs. Otherwise a long Restore beside a running original can fail with ErrNoRestorePoint.
-// docs/how-to/restore.md says how to remove a store that is no longer used.
+// docs/how-to/backup.md says how to remove a store that is no longer used.
 //
 // Errors: ErrNoRestorePoint, ErrRestorePointDamaged, ErrSeveralStores, ErrNewerFormat,
 // ErrSnapshotTarget, ErrNoSpace, those of RestorePoints and of the file system.

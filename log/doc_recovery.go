@@ -57,7 +57,7 @@ package log
 // logscan.
 //
 // No client can know of such batches, so their cut causes no warning and starts no leader epoch. Their copy,
-// *.unacked.cut, is temporary; see docs/internals/decisions/write-once.md. If the journal's last run is incomplete, it
+// *.unacked.cut, is temporary; see docs/internals/decisions/write-path.md. If the journal's last run is incomplete, it
 // may have been damaged after its sync, so the warning and the new epoch remain. recover_cut.go has the rules for a
 // full disk.
 //

@@ -37,7 +37,7 @@ tar -xzf "$release"/oncelog_*_linux_"$("$go" env GOHOSTARCH)".tar.gz --strip-com
 PATH=$work:$PATH
 
 # All archives have the same files except for the command, so this one stands for all.
-want '' ls licences/go.txt LICENSE README.md docs/how-to/configure.md docs/internals/decisions/README.md broker/differences.md \
+want '' ls licences/go.txt LICENSE README.md docs/how-to/configure.md docs/README.md broker/differences.md \
 	deploy/{alerts.yaml,oncelog.service,oncelog.socket,compose.yaml,compose-cluster.yaml} deploy/kubernetes/*.yaml
 want CLONE cat deploy/compose.yaml
 want CLONE cat deploy/compose-cluster.yaml

@@ -32,13 +32,19 @@ guide() {
 	oncelog() { "$ONCELOG" "${@/localhost:9092/$BROKER}"; }
 	eval "$(awk -v n="$1" '/^```/ { inside = $0 == "```sh" && ++seen == n; next } inside' "$here/../../docs/how-to/timers.md")"
 }
-# lists TEXT: the guide's list of the pending timers soon is this text.
+# pending runs the example of 'oncelog consume --help' that lists the pending timers.
+pending() {
+	# shellcheck disable=SC2329 # The example calls it.
+	oncelog() { "$ONCELOG" "${@/localhost:9092/$BROKER}"; }
+	eval "$("$ONCELOG" consume --help | sed -n '/--topic later.pending/,/| sort$/p')"
+}
+# lists TEXT: the list of the pending timers soon is this text.
 lists() {
 	for _ in {1..50}; do
-		[[ $(guide 4) != "$1" ]] || return 0
+		[[ $(pending) != "$1" ]] || return 0
 		sleep 0.2
 	done
-	guide 4
+	pending
 	return 1
 }
 result "the guide schedules" guide 2

@@ -142,7 +142,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} cannot read tiered records"
-          description: "Consumers of old records wait. The log has the errors, and 'oncelog verify --tier' finds damaged objects. See docs/how-to/restore.md."
+          description: "Consumers of old records wait. The log has the errors, and 'oncelog verify --tier' finds damaged objects. See docs/how-to/backup.md."
       - alert: OncelogTierSegmentsMissing
         expr: oncelog_tier_missing_segments > 0
         for: 5m
@@ -164,7 +164,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} other stores have held space in the bucket of {{ $labels.job }} for a day"
-          description: "A trial copy, a lost original or an old id keeps its objects, and retention frees nothing that it needs. The metric oncelog_tier_other_stores names the broker. 'oncelog restore --list' shows the stores. On a trial copy, one of them is the original, which must stay. See docs/how-to/restore.md."
+          description: "A trial copy, a lost original or an old id keeps its objects, and retention frees nothing that it needs. The metric oncelog_tier_other_stores names the broker. 'oncelog restore --list' shows the stores. On a trial copy, one of them is the original, which must stay. See docs/how-to/backup.md."
       - alert: OncelogGroupStuck
         expr: oncelog_group_lag_offsets > 0 and on (instance, group) oncelog_group_members == 0 and on (instance, group) max_over_time(oncelog_group_members[2h]) > 0
         for: 15m

@@ -15,5 +15,5 @@
 // Only Source.WritePieces changes files. No type is safe for concurrent use, but a Source can be read
 // by several goroutines.
 //
-// docs/internals/decisions/recovery.md has the reasons for the design.
+// docs/internals/crash-recovery.md has the reasons for the design.
 package logscan

@@ -71,7 +71,7 @@
 //
 // Recovery saves what it cuts in a .cut file, which is never read again. To inspect it, copy it to a segment's name and
 // run "oncelog dump". In the name of an .unacked.cut file, <end> is the log end after that recovery. Such a file is
-// temporary; see docs/internals/decisions/write-once.md.
+// temporary; see docs/internals/decisions/write-path.md.
 //
 // The empty batches that a repair writes have count 0 and no base timestamp. They carry the lost batch's producer id,
 // epoch and sequence if those are known.

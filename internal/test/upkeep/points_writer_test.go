@@ -259,7 +259,7 @@ func TestWrite_RemovedRecordsLeaveTheBucket(t *testing.T) {
 	if !slices.ContainsFunc(s.bucket.Names(), has) {
 		t.Fatal("the bucket never had the record")
 	}
-	for range 24 + 24 + 3 { // the bound of docs/concepts/retention-and-compaction.md
+	for range 24 + 24 + 3 { // the bound of docs/reference/limits.md
 		s.Work(ctx)
 		s.after(time.Hour)
 	}

@@ -132,6 +132,14 @@ const consumeExamples = `  # all committed records of a topic
   # what is new since the last time
   oncelog consume --server localhost:9092 --topic orders --group audit
 
+  # the pending timers of the input topic later, each with its time and its id,
+  # or a serial number if it has no id
+  oncelog consume --server localhost:9092 --topic later.pending -o json --text |
+      jq -rn 'def hex: explode | reduce .[] as $c (0; . * 16 + $c % 39 - 9);
+      reduce inputs as $r ({}; .[$r.key_text] = $r.value[2:18])
+      | del(.position) | to_entries[] | select(.value)
+      | "\(.value | hex / 1000 | floor | todate) \(.key)"' | sort
+
   # take one job from a queue
   oncelog consume --server localhost:9092 --topic jobs --share-group workers \
       --from earliest --max 1`

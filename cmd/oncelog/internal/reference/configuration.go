@@ -14,7 +14,7 @@ func BrokerConfiguration() string {
 	p.text("This page lists every property that has an effect in `oncelog serve`, except for most [topic defaults](#topic-defaults). " +
 		"[Configure a broker](../how-to/configure.md) explains how to set properties in a file, in the environment and with flags. " +
 		"Properties that begin with `oncelog.` do not exist in Kafka. " +
-		"The broker names any other property at startup, and refuses to start if that property [would protect something](../how-to/secure.md#settings-that-prevent-startup).")
+		"The broker names any other property at startup, and refuses to start if that property [would protect something](failures.md#the-broker-refuses-a-security-setting).")
 	for _, section := range serve.Sections() {
 		head := []string{"Property", "Type", "Default", "Description", "Difference from Kafka"}
 		if !slices.ContainsFunc(section.Properties, func(d serve.Description) bool { return d.Kafka != "" }) {

@@ -94,7 +94,7 @@ var dataProperties = []Description{
 	{"broker.rack", "string", "", "Rack shown to clients. In a cluster, consumers with this `client.rack` read from this node.", ""},
 	{"metadata.log.dir", "string", "", "Directory with the metadata log of the Kafka node that is being migrated, if it is not the data directory.", "oncelog only reads it."},
 	{"oncelog.take.over", "string", "auto", "Whether Kafka's metadata is imported. `auto` imports it at the first startup, and `never` skips it. " +
-		"`force` also imports it [into a directory that was used before, or from a log with a torn end](../how-to/migrate.md#if-the-metadata-cannot-be-imported).", ""},
+		"`force` also imports it [into a directory that was used before, or from a log with a torn end](failures.md#kafkas-metadata-cannot-be-imported).", ""},
 	{"oncelog.mapped.bytes", "integer", "4294967296", "Maximum size of the segment ranges that are memory-mapped for Fetch." + shrinks, ""},
 	{"oncelog.pread", "boolean", "false", "Read with `pread` only, without memory mappings or `sendfile`.", ""},
 	{"config.providers", "list", "", "Kafka's providers for `${env:NAME}`, `${file:PATH:KEY}` and `${dir:PATH:FILE}` in values.", "Custom provider classes are not supported."},

@@ -178,7 +178,7 @@ var tierProperties = []Description{
 		"With less, the uploads shrink from 16 MiB to 8 MiB each, and then fewer run at once." + shrinks, ""},
 	{"oncelog.tier.delete.delay.ms", "integer", "86400000", "How long an object stays in the bucket after it is no longer needed, and how often the bucket is searched for missing objects.", ""},
 	{"oncelog.tier.accept.incomplete", "boolean", "false",
-		"Continues with an empty bucket or an old copy of the store's own. Set it for one start, [after the bucket was lost](../how-to/tiering.md#continue-after-the-bucket-is-lost).", ""},
+		"Continues with an empty bucket or an old copy of the store's own. Set it for one start, [after the bucket was lost](failures.md#the-bucket-is-lost).", ""},
 	{"oncelog.tier.cache.bytes", "integer", "134217728", "Memory for records that are read from the bucket. The minimum is 8 MiB." + shrinks, ""},
 	{"oncelog.tier.read.timeout.ms", "integer", "30000", "Time after which a read from the bucket fails, so that the client retries.", ""},
 }

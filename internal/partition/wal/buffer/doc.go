@@ -45,7 +45,7 @@
 // On a full disk, startup briefly renames the file to oncelog.tail.recovered once the segments have all its data. A
 // leftover file with that name is removed.
 //
-// docs/internals/decisions/write-buffer.md has the reasons for the design.
+// docs/internals/decisions/write-path.md has the reasons for the design.
 //
 // # Format
 //

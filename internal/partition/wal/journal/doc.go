@@ -113,6 +113,6 @@
 // The journal has one goroutine, which flushes when no caller does. Temporary ones write large portions and
 // runs in flight, and initialize a new file.
 //
-// docs/internals/crash-recovery.md has the rules of recovery. The reasons for the design are in journal.md and
-// write-once.md in docs/internals/decisions.
+// docs/internals/crash-recovery.md has the rules of recovery. The reasons for the design are in
+// docs/internals/decisions/write-path.md.
 package journal
