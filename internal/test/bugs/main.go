@@ -35,7 +35,7 @@ func main() {
 	}
 	overlay, err := writeOverlay(os.Args[1])
 	if err != nil {
-		fmt.Fprintf(os.Stderr, "%v\nSee \"Seeded bugs\" in CONTRIBUTING.md.\n", err)
+		fmt.Fprintf(os.Stderr, "%v\nSee \"Seeded bugs\" in internal/test/README.md.\n", err)
 		os.Exit(1)
 	}
 	fmt.Println(overlay)

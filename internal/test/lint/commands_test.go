@@ -27,7 +27,7 @@ var (
 )
 
 // goFlags has the flags of go test that the manual uses. A package must define any other flag.
-var goFlags = []string{"C", "bench", "benchtime", "count", "run", "tags", "v"}
+var goFlags = []string{"C", "bench", "benchtime", "count", "run", "short", "tags", "v"}
 
 // scriptsOf returns the shell code in the blocks of a page, without prompts and output, and its inline code.
 func scriptsOf(page string) (scripts, inline []string) {
@@ -208,7 +208,7 @@ func filesBelow(t *testing.T, places ...string) map[string]string {
 }
 
 func TestDocuments_Commands(t *testing.T) {
-	files := filesBelow(t, "README.md", "CONTRIBUTING.md", "docs")
+	files := filesBelow(t, "README.md", "CONTRIBUTING.md", "docs", suitesIndex, "scripts/README.md")
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		if filepath.Ext(name) != ".md" {
 			continue

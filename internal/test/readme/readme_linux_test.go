@@ -154,7 +154,7 @@ func (s *shell) play(page string, commands int) {
 func TestManual_NeedsNothingPublished(t *testing.T) {
 	published := regexp.MustCompile(`pkg\.go\.dev/github\.com/oncelog|go (get|install|run) github\.com/oncelog|https://github\.com/oncelog|docker pull|ghcr\.io`)
 	root := os.DirFS("../../..")
-	for _, top := range []string{"README.md", "CONTRIBUTING.md", "docs", "cmd/oncelog/deploy"} {
+	for _, top := range []string{"README.md", "CONTRIBUTING.md", "docs", "cmd/oncelog/deploy", "internal/test/README.md", "scripts/README.md"} {
 		err := fs.WalkDir(root, top, func(name string, entry fs.DirEntry, err error) error {
 			if err != nil || entry.IsDir() {
 				return err
