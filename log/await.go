@@ -49,9 +49,9 @@ func (l *Log) Sync(ctx context.Context) error {
 // NoWait. Unlike Wait, it starts a flush if no other goroutine does. If the appends went to several logs that
 // share the journal of a store, the first call flushes all of them. Await allocates nothing in steady state.
 //
-// It returns ErrOutcomeUnknown if ctx ends first, or if the log fails or is closed. It returns ErrTruncated if
-// a truncation has removed the records, unless other records took their offsets before the call. An unknown
-// level gets ErrInvalidOptions.
+// It returns ErrOutcomeUnknown if ctx ends first, or if the log fails or is closed. It returns ErrTruncated if a
+// truncation has removed the records, but it cannot detect this if new records have reused their offsets before the
+// call. It returns ErrInvalidOptions for an unknown level.
 func (l *Log) Await(ctx context.Context, end int64, level Durability) error {
 	if err := level.check(); err != nil {
 		return err

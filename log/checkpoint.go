@@ -14,7 +14,7 @@ import (
 // batches, the indexes and the leader epochs. It also writes a producer snapshot if much was appended since the
 // last one, or if that was long ago. Appends continue meanwhile. A log from Open does this in the background.
 //
-// Checkpoint returns the points, which the log has stored in its directory.
+// Checkpoint returns the recovery point and the other offsets of Points, which the log has stored in its directory.
 func (l *Log) Checkpoint(ctx context.Context) (p Points, err error) {
 	return finished(ctx, l, func() (p Points, err error) {
 		err = l.checkpointTo(ctx, func(now Points) { p = now })

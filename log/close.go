@@ -11,16 +11,19 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
-// Close makes all appends durable, writes the indexes, the producer snapshot, the leader epochs and the points,
-// and unlocks the directory. It returns the points, which the caller need not keep. Waiting calls,
-// and a second Close, get ErrClosed.
+// Close makes all appends durable, writes the indexes, the producer snapshot, the leader epochs and the offsets of
+// Points, such as the recovery point, and unlocks the directory. It returns these offsets, but the caller need not
+// keep them. Waiting calls, and a second Close, get ErrClosed.
 //
-// If a log from Open had records, got more, and is closed before its first check of retention, Close makes that check.
-// It takes at most five seconds, and at most half of the time that ctx has left.
+// If a log from Open has not applied retention yet, Close applies it, so that retention also works in a program that
+// runs only briefly. Close does this only if the log already had records at Open, and more were appended since. This
+// step takes at most five seconds, and at most half of the time that ctx has left.
 //
-// Close has half a second even if ctx has ended, so you can pass the context whose end has stopped your program.
+// Close keeps working for up to half a second even if ctx has ended, so you can pass the canceled context that has
+// stopped your program.
 //
-// On a full disk, Close leaves out the files that do not fit, and the next recovery rebuilds them. That is no error.
+// On a full disk, Close leaves out the files that do not fit, and the next recovery rebuilds them. Close does not
+// return an error for this.
 //
 // If an I/O error has disabled appends, Close only closes the files, and returns that error.
 func (l *Log) Close(ctx context.Context) (Points, error) {

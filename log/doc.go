@@ -1,9 +1,10 @@
 // Package log implements the log of one partition: a sequence of record batches with
-// offsets, in Kafka's segment files. It also maintains the state that must match them:
-// indexes, producer state, leader epochs and frontiers.
+// offsets, in Kafka's segment files. It also maintains the state that must match the batches: the indexes, the
+// producer state, the leader epochs, and the frontiers, which are offsets such as the log start and the high
+// watermark.
 //
-// Use it for a single log, or to build your own storage. Package txn adds transactions over several logs, and
-// package oncelog also topics, consumer groups and compaction. docs/getting-started/log.md is a tutorial.
+// Use it for a single log, or to build your own storage. Package txn adds transactions over several logs, and package
+// oncelog also adds topics, consumer groups and compaction. docs/getting-started/log.md is a tutorial.
 //
 // # The calls that most programs need
 //
@@ -14,9 +15,9 @@
 //   - [Log.Read] returns the batches from an offset on, as they are stored.
 //   - [Log.Wait] waits for new records.
 //   - [Log.Frontiers] returns the offsets at which the log starts and ends.
-//   - [Log.OffsetForTime] finds the first record from a time on.
+//   - [Log.OffsetForTime] finds the first record at or after a given time.
 //   - [Log.DeleteRecords] deletes the records below an offset.
-//   - [Log.Checkpoint] moves the recovery point to the log end.
+//   - [Log.Checkpoint] moves the recovery point, where recovery after a crash begins, to the log end.
 //   - [Log.Close] makes everything durable and unlocks the directory.
 //   - [Verify] checks all files of a log.
 //   - [PlanRepair] plans the repair of a damaged log.
@@ -39,15 +40,15 @@
 //
 // The frontiers are the offsets that bound a log. Readers stop at the high watermark, or with ReadCommitted at
 // the last stable offset. With DurabilityFsync the high watermark is the end of the flushed records, and with
-// DurabilityOS it is the log end. In a replicated log, the caller moves it. The last stable offset is the first
-// offset of the oldest transaction that has no marker below the high watermark. If there is no such transaction
-// below the high watermark, the two are equal.
+// DurabilityOS it is the log end. In a replicated log, the caller moves the high watermark. The last stable offset is
+// the first offset of the oldest transaction that has no marker below the high watermark. If no such transaction
+// begins below the high watermark, the last stable offset equals the high watermark.
 //
 // # Transactions
 //
-// Package txn commits and aborts transactions over several logs, and lists the calls that write one. [Log.Scan] returns
-// only committed records. [Log.Read] with [ReadCommitted] returns the batches as they are stored, together with the list
-// of aborted transactions, which is what a broker sends to Kafka's clients.
+// Package txn commits and aborts transactions over several logs, and its documentation lists the calls that write a
+// transaction. [Log.Scan] returns only committed records. [Log.Read] with [ReadCommitted] returns the batches as they
+// are stored, together with the list of aborted transactions, which is what a broker sends to Kafka's clients.
 //
 // # Startup
 //

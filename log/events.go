@@ -41,7 +41,7 @@ const (
 	EventProducerStateLost = storage.EventProducerStateLost
 	// EventLatched reports that an I/O error has disabled appends.
 	EventLatched = storage.EventLatched
-	// EventNoSpace reports that the disk is full. It occurs once for each shortage.
+	// EventNoSpace reports that the disk is full. It occurs once each time the disk fills up.
 	EventNoSpace = storage.EventNoSpace
 	// EventSegmentsDeleted reports that retention or DeleteRecords has removed segments.
 	EventSegmentsDeleted = storage.EventSegmentsDeleted

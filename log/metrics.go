@@ -45,9 +45,9 @@ type Metrics struct {
 	OpenTransactions bool
 	// Failed is the error that has disabled appends, or nil.
 	Failed error
-	// Damage is the error of a read that found damage since the log was opened, until the log start
-	// passes it or its records are cut off. It is nil in a read-only log, and in a cluster, whose status
-	// reports damage.
+	// Damage is the error of a read that has found damage since the log was opened. It is cleared when the log start
+	// passes the damage, or when the damaged records are cut off. It is always nil in a read-only log. It is also nil
+	// in a cluster, because the cluster's status reports damage.
 	Damage error
 }
 
@@ -111,8 +111,8 @@ type Measured struct {
 
 // Measure returns how much there is to read from offset on, in all segments. It reads
 // only the headers of batches, so that a reader can wait for a large amount without
-// reading the data repeatedly. It makes no checks: after an error, call Read to find out
-// the cause. Measure allocates nothing in steady state.
+// reading the data repeatedly. Measure does not verify the batches. If it returns an error, call Read to find out the
+// cause. Measure allocates nothing in steady state.
 func (l *readSide) Measure(offset int64, i Isolation) (Measured, error) {
 	if err := i.check(); err != nil {
 		return Measured{}, err

@@ -24,25 +24,27 @@ import (
 )
 
 // Open opens the log in a directory, and returns it ready for appends and reads. It creates the directory if its
-// parent exists. The zero Options give a log whose appends are on the disk when they return, and that deletes
-// nothing by itself. A new log is closed to users other than the directory's owner and group. The caller must call Close.
+// parent exists. With the zero Options, each append is on the disk when it returns, and the log deletes nothing by
+// itself. Only the directory's owner and group can access a new log. The caller must call Close.
 //
 // Open locks the directory, and recovers the log if it was not closed. The log stores its log start and its
 // recovery point in the directory, so deleted records stay deleted, and damage below the recovery point is reported
-// and never cut off. In the background it moves the recovery point every 30 seconds or 64 MiB, applies the
+// and never cut off. In the background, the log moves the recovery point every 30 seconds or 64 MiB, applies the
 // retention of Options.Config, and forgets idle producers. It does not compact.
 //
 // With Options.ReadOnly, Open takes no lock and changes nothing, so it can read a log that another process writes.
-// The result has the records that were there at that moment. Open the log again to see later ones. If the writer
-// removes records meanwhile, a read of them can return fs.ErrNotExist. If the writer reuses their offsets after
-// Rewind or Reset, a read can also return the new records, or report damage that is gone when the log is opened again.
+// The returned log has the records that existed when it was opened. Open the log again to see later ones. If the
+// writer removes records meanwhile, a read of them can return fs.ErrNotExist. If the writer reuses their offsets
+// after Rewind or Reset, a read can also return the new records, or report damage that is gone when the log is opened
+// again.
 //
 // A store that is running or has crashed may have its newest records only in its journal, and this log then lacks
 // them. To read those too, open the whole store with oncelog.Options.ReadOnly.
 //
-// Open returns ErrLocked if another writer has the directory, or if it is a partition of a store that is running.
-// It also refuses a partition of a store that was not closed, because the store's journal may have its last
-// records. It returns a *CorruptionError for damage, which PlanRepair can repair, and ErrInvalidOptions.
+// Open returns ErrLocked if another writer has locked the directory, or if the directory is a partition of a store
+// that is running. It also refuses a partition of a store that was not closed, because the store's journal may have
+// its last records. It returns a *CorruptionError for damage, which PlanRepair can repair, and ErrInvalidOptions for
+// an invalid option.
 func Open(dir string, o Options) (*Log, error) {
 	l, err := open(dir, o)
 	if err != nil {

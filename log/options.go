@@ -47,8 +47,8 @@ type Options struct {
 	// part can be read. Log.Damage returns the damage. It requires ReadOnly, because a damaged
 	// log takes no appends.
 	ReadAround bool
-	// BacklogBytesMax makes appends with DurabilityOS wait for a checkpoint when so many bytes were
-	// appended since the last one. The default is no limit.
+	// BacklogBytesMax makes appends with DurabilityOS wait for a checkpoint once this many bytes have been appended
+	// since the last checkpoint. The default is no limit.
 	BacklogBytesMax int64
 	// Workers run the background work of several logs. By default Open starts goroutines for each log. With
 	// ManualWorkers, Open does no periodic work either.
@@ -158,7 +158,7 @@ type Config struct {
 	Durability Durability
 	// SegmentBytes is the maximum size of a segment, and therefore of an append. The default is 1 GiB.
 	// Deletion frees only whole segments, so the disk must have space for several. A log from Open starts a new
-	// segment earlier if one would take more than 1 MiB and more than an eighth of its file system.
+	// segment earlier if the active segment would exceed both 1 MiB and an eighth of its file system.
 	SegmentBytes int64
 	// SegmentAge is the age of the active segment at which the next append starts a new one. The default is 7
 	// days.
@@ -172,16 +172,15 @@ type Config struct {
 	BatchBytesMax int
 	// Timestamps is batch.CreateTime, which is the default, or batch.LogAppendTime.
 	Timestamps batch.TimestampType
-	// TimestampBeforeMax limits how far a record's timestamp may lie before the clock. By default there is no
-	// limit.
+	// TimestampBeforeMax limits how far a record's timestamp may be behind the clock. By default there is no limit.
 	TimestampBeforeMax time.Duration
-	// TimestampAfterMax limits how far it may lie after the clock. By default there is no limit.
+	// TimestampAfterMax limits how far a record's timestamp may be ahead of the clock. By default there is no limit.
 	TimestampAfterMax time.Duration
 	// Delete turns retention on, which removes old segments by RetentionAge and RetentionBytes.
 	Delete bool
 	// Compact marks the log as compacted. Its records must have keys, and DeleteRecords works only if Delete is
-	// set too. Only a store performs the compaction. A log from Open needs Compact to read or replicate a compacted log,
-	// and keeps every record that it gets.
+	// set too. Only a store performs the compaction. A log from Open keeps every record that is appended to it, but
+	// you must set Compact to read or replicate a log that was compacted elsewhere.
 	Compact bool
 	// RetentionAge is the age at which a segment is removed, if Delete is set. By default there is no limit.
 	RetentionAge time.Duration
@@ -191,8 +190,9 @@ type Config struct {
 	// ProducerExpiration is the time after which the state of an idle producer is removed. The default is 24
 	// hours.
 	ProducerExpiration time.Duration
-	// ProducersMax limits the number of producers whose state the log keeps. Those that have been idle longest
-	// are removed first, but never one with an ongoing transaction. By default there is no limit.
+	// ProducersMax limits the number of producers whose state the log keeps. The producers that have been idle
+	// longest are removed first. A producer with an ongoing transaction is never removed. By default there is no
+	// limit.
 	ProducersMax int
 }
 
@@ -309,8 +309,8 @@ func (d Durability) String() string {
 	}
 }
 
-// Points has the offsets from which a log is recovered. A store keeps them in Kafka's checkpoint files, and a log on
-// its own in its directory.
+// Points has the offsets from which a log is recovered, such as the recovery point and the log start. A store keeps
+// them in Kafka's checkpoint files. A log from Open keeps them in its own directory.
 //
 // [storage.Points] describes the fields: RecoveryPoint, LogStart, HighWatermark, Listed.
 type Points = storage.Points

@@ -57,7 +57,8 @@ func (in inside) FirstOngoing() (first OngoingTxn, open bool) {
 // Guard returns the value for AppendOptions.Guard, which a transaction's first batch in this log needs. Get the
 // guard, have the coordinator confirm that the partition belongs to the transaction, and then append. Any
 // transactional batch or marker of the producer invalidates the guard, so the append fails if the transaction
-// has ended in between. The coordinator's call is txn.Coordinator.Enlist with tv2, and otherwise Verify.
+// has ended in between. To have the partition confirmed, call txn.Coordinator.Enlist if tv2 is set, and
+// txn.Coordinator.Verify otherwise.
 //
 // needed is false if the transaction is already ongoing in this log. Set tv2 for a producer that uses version 2
 // of Kafka's transaction protocol.

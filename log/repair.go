@@ -43,13 +43,14 @@ type RepairTransaction = storage.RepairTransaction
 
 // RepairPlan describes the repair of one partition and what is left afterwards.
 //
-// Its method Needed reports whether there is anything to repair, and LostBytes and LostOffsets say what that costs.
-// Apply(ctx) repairs the partition, and returns the directory with copies of the files that it replaced. Prepare(ctx)
-// does only the part that needs disk space. [storage.RepairPlan] describes the fields: Partition, LogStart, LogEnd,
-// Batches, Bytes, Steps, Transactions.
+// Its method Needed reports whether there is anything to repair, and LostBytes and LostOffsets return how much data
+// the repair loses. Apply(ctx) repairs the partition, and returns the directory with copies of the files that it
+// replaced. Prepare(ctx) does only the part that needs disk space. [storage.RepairPlan] describes the fields:
+// Partition, LogStart, LogEnd, Batches, Bytes, Steps, Transactions.
 type RepairPlan = storage.RepairPlan
 
-// PreparedRepair is a repair of one partition that only has to rename and remove files.
+// PreparedRepair is a repair of one partition whose new files are already written, so that it only has to rename and
+// remove files.
 //
 // Call its method Replace or Discard. Its field Kept is the directory with the copies.
 type PreparedRepair = storage.PreparedRepair
@@ -59,17 +60,15 @@ type PreparedRepair = storage.PreparedRepair
 // [storage.RepairOptions] describes the fields: Refused, Progress, Watch.
 type RepairOptions = storage.RepairOptions
 
-// RepairWatch receives the batches that a repair keeps, in order, and where data between them
-// is lost.
+// RepairWatch receives the batches that a repair keeps, in order, and is notified wherever data between them is lost.
 type RepairWatch = storage.RepairWatch
 
 // PlanRepair reads a whole partition and decides how to repair it. It writes nothing.
 //
-// All valid batches keep their offsets. Offsets that lose their records are covered by batches
-// without records, as compaction does, so that the offsets have no gap, neither here nor in
-// Kafka. After a crash this also applies above the recovery point, where recovery would cut the
-// log at the first damage, unless the journal determines the log end. A torn tail is left to
-// recovery.
+// All valid batches keep their offsets. The repair fills the offsets of lost records with empty batches, as
+// compaction does, so that neither oncelog nor Kafka finds a gap in the offsets. After a crash, recovery would cut
+// the log at the first damage above the recovery point. The repair keeps the valid batches there too, unless the
+// store's journal determines the log end. A torn tail is left to recovery.
 //
 // Applying the plan locks the directory. It returns ErrLocked if the log is open for writing, or has changed
 // since the plan was made.

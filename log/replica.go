@@ -228,9 +228,9 @@ func (l *Log) applyReplicaLocked(raw []byte, at wal.Target) error {
 }
 
 // EpochEnd is the result of Log.EpochEnd. Epoch is the greatest known leader epoch that is not above the
-// requested one, and EndOffset is the offset at which the next epoch begins, or the log end. If the requested
-// epoch is older than all known ones, Epoch is that epoch, and EndOffset is where the first known one begins.
-// Both fields are -1 if it is newer than all known ones.
+// requested one, and EndOffset is the offset at which the next epoch begins, or the log end. If the requested epoch
+// is older than all known epochs, Epoch is the requested epoch, and EndOffset is where the first known epoch begins.
+// If the requested epoch is newer than all known epochs, both fields are -1.
 type EpochEnd struct {
 	Epoch     int32
 	EndOffset int64
@@ -274,8 +274,8 @@ func (in inside) NextEpoch() int32 { return in.Of.epochs.Next() }
 func (l *Log) Epochs() []EpochEntry { return slices.Clone(l.epochs.Shown(l.front.LogEnd())) }
 
 // BeginEpoch begins a leader epoch at the log end, and returns when that is durable. All later batches get this
-// epoch. Beginning the current epoch again changes nothing, and an older epoch gets ErrStaleLeaderEpoch. After
-// ErrNoSpace the epoch applies, but it is not durable until a repeated call succeeds.
+// epoch. Beginning the current epoch again changes nothing, and an older epoch is refused with ErrStaleLeaderEpoch.
+// If BeginEpoch returns ErrNoSpace, the new epoch takes effect, but it is not durable until a repeated call succeeds.
 //
 // A store begins an epoch by itself after a loss of records. Until a batch has that epoch, BeginEpoch and
 // AppendReplica may replace it with a lower one.

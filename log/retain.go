@@ -17,9 +17,9 @@ import (
 
 // DeleteRecords deletes the records before offset, and returns the new log start. An offset of -1 means the
 // high watermark. The offset may be inside a batch. Segments that lie completely before it are removed, and the
-// producer state is kept. A log without a store also starts a new segment if half of the active one and at least
-// 256 KiB are deleted, so that its files stay in proportion to its records. Retain frees a smaller segment once
-// all its records are deleted.
+// producer state is kept. The active segment cannot be removed, so a log without a store starts a new segment when
+// the deleted records make up half of the active segment and at least 256 KiB. This keeps the size of the files in
+// proportion to the remaining records. Retain frees a smaller segment once all its records are deleted.
 //
 // When it returns, the new log start is durable, so the deleted records do not reappear.
 //
@@ -37,8 +37,9 @@ func (l *Log) DeleteRecords(ctx context.Context, offset int64) (int64, error) {
 // this in the background. Retain removes the oldest segments if they lie before the log start, or exceed
 // Config.RetentionBytes or Config.RetentionAge.
 //
-// It removes nothing from the last stable offset on, because a transaction must be complete when it commits. It
-// also removes nothing from a log that begins in a remote store, or while another call of Retain is running.
+// It removes no records at or after the last stable offset, because a transaction must still have all its records
+// when it commits. It also removes nothing from a log that begins in a remote store, or while another call of Retain
+// is running.
 func (l *Log) Retain(ctx context.Context) (int, error) {
 	return finished(ctx, l, func() (int, error) {
 		m := startPass{choose: func(_ int, m *startMove) (int64, error) { return m.retain() }}.run(ctx, []*Log{l})[0]
@@ -451,7 +452,7 @@ func (r *removal) finish() error {
 	return nil
 }
 
-// This file has what a store needs of its logs to erase removed records from all files.
+// The following functions are what a store needs of its logs to erase removed records from all files.
 
 // OnRemoval makes the logs of w call removed whenever their log start has moved or the cleaner has
 // replaced segments, except in state topics. removed must not block. Call OnRemoval before a log uses w.

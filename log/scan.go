@@ -15,18 +15,18 @@ const scanBytes = 256 << 10
 
 var filters = sync.Pool{New: func() any { return new(consumerfilter.Filter) }}
 
-// Scan calls each for the committed records from offset on, in their order. It leaves out markers and the records of
-// aborted transactions, and stops at the last stable offset that the log had when the call began. So it returns no
-// record of an ongoing transaction, and none that follows one.
+// Scan calls the function each for every committed record from offset on, in offset order. It leaves out markers and
+// the records of aborted transactions, and stops at the last stable offset that the log had when the call began. So
+// it returns no record of an ongoing transaction, and none that follows one.
 //
-// next is the offset at which to continue. A record for which each has returned an error comes again from there. So to
-// stop early, return an error for the first record that you do not take. To follow the log, call Wait for
-// FrontierLastStable and next+1, and then scan from next again.
+// next is the offset at which to continue. If each returns an error for a record, a scan from next begins with that
+// record again. To stop early, return an error for the first record that you do not want to process. To follow the
+// log, call Wait for FrontierLastStable and next+1, and then scan from next again.
 //
 // The record with its key, value and headers is read-only. It is valid until each returns, and only on the goroutine of
-// each, because it may be in a mapped segment. If that file is cut or its disk fails meanwhile, each is ended as by a
-// panic, and Scan returns ErrFault. Scan takes no lock, so each may call any method of the log. It verifies every
-// checksum, and allocates nothing in steady state.
+// each, because it may be in a mapped segment. If that file is cut or its disk fails meanwhile, each is interrupted
+// as if it had panicked, and Scan returns ErrFault. Scan takes no lock, so each may call any method of the log. It
+// verifies every checksum, and allocates nothing in steady state.
 //
 // Scan returns the first error of each, the error of ctx, the errors of Read, and an error of package batch for records
 // that cannot be decoded.

@@ -29,9 +29,10 @@ type truncation struct {
 }
 
 // Truncate removes the records from offset on, and returns when that is durable. The indexes, the leader
-// epochs, the producer state and the transactions return to their state at that offset. At or beyond the log
-// end, Truncate removes only the leader epochs that have no batch. If compaction has left a gap before offset, the log
-// ends where that gap begins, as it would after a restart, and a high watermark in the gap falls to that end.
+// epochs, the producer state and the transactions return to their state at that offset. If offset is at or beyond the
+// log end, Truncate removes only the leader epochs that have no batch. If compaction has left a gap before offset,
+// the log ends where that gap begins, as it would after a restart. If the high watermark was inside the gap, it falls
+// to the new log end.
 //
 // Appends wait meanwhile. An append that is removed before it was durable returns ErrTruncated.
 //
@@ -49,22 +50,24 @@ func (l *Log) Truncate(ctx context.Context, offset int64) error {
 
 // Rewind removes the records from offset on, as Truncate does, even if readers can see them. The log end and the
 // high watermark then fall to offset, or to the start of a gap that compaction has left before it. Rewind is for a
-// write-ahead log, whose program knows itself which records are committed. At or beyond the log end, it removes no
-// record and returns nil.
+// write-ahead log, where the program itself knows which records are committed. If offset is at or beyond the log end,
+// Rewind removes no record and returns nil.
 //
 // The removal is durable when Rewind returns, in both durability modes. After a crash during the call, the log
 // has its new end, its old end, or one between them. The time that Rewind takes depends on how much it removes.
-// Right after Open, or in an earlier segment, it also reads the segment to cut from its greatest timestamp on.
+// Right after Open, or if offset is not in the active segment, Rewind also reads the segment that it cuts, starting
+// at the batch with the greatest timestamp.
 //
-// A concurrent read returns the records from before the call or from after it. Later appends reuse the offsets,
-// and nothing reports that to a reader that has passed them. A result that was read with InPlace and has removed
-// records gets ErrFault, but the bytes that SendFile has already queued may reach the peer changed.
+// A concurrent read returns the records from before the call or from after it. Later appends reuse the removed
+// offsets, and a reader that has already passed these offsets is not notified. If a result that was read with InPlace
+// contains removed records, using it returns ErrFault. However, bytes that SendFile has already queued may change
+// before they reach the peer.
 //
 // Rewind returns the errors of Truncate, and these:
 //   - An *OffsetError if offset is before the log start. Use Reset for that.
 //   - ErrBelowHighWatermark if offset is below the high watermark and a batch from there on has a producer id,
-//     because that would undo sequence numbers and transactions. The same applies if the segment to cut has another
-//     hard link, because that would change a backup.
+//     because that would undo sequence numbers and transactions. Rewind returns the same error for such an offset if
+//     the segment to cut has another hard link, because cutting the file would change a backup.
 //   - ErrOwned for a partition in the data directory of a store, a cluster node or Kafka.
 //   - The error of ctx if it has ended before the call. Nothing has changed.
 func (l *Log) Rewind(ctx context.Context, offset int64) error {

@@ -66,11 +66,11 @@ type VerifyReport = storage.VerifyReport
 //   - The checksum and the records of each batch, and its offsets against those of its neighbors.
 //   - The leader epochs of the batches against the file of leader epochs.
 //   - The three indexes and the producer snapshots against a replay of the log, in which no producer expires.
-//   - The recorded points against the log end.
+//   - The recorded offsets of Points, such as the recovery point, against the log end.
 //
-// An inconsistency below the recovery point is damage. In a log that was closed cleanly, every inconsistency
-// is. Above the recovery point it is a normal result of a crash, and is reported as a note, or as a warning if
-// whole batches follow. The log end in the report is the one that recovery would leave.
+// An inconsistency below the recovery point is damage. In a log that was closed cleanly, every inconsistency is
+// damage. Otherwise, an inconsistency above the recovery point is a normal result of a crash, and is reported as a
+// note, or as a warning if whole batches follow. The log end in the report is the one that recovery would leave.
 //
 // Set Options.Dir, and Config.Compact for a compacted log. Verify also uses FS and Partition.
 //
@@ -91,9 +91,10 @@ func Verify(ctx context.Context, o Options, vo VerifyOptions) (VerifyReport, err
 	return verify.Partition(ctx, source, vo)
 }
 
-// Check does the same as Verify for an open log, and also compares its state in memory with a replay. Appends
-// wait only while the write buffer is written to the files, but checkpoints and retention wait until Check
-// returns. It returns the first damage as a *CorruptionError, or another error if it could not finish.
+// Check does the same as Verify for an open log, and also compares the log's state in memory with the state that a
+// replay of its batches produces. Appends wait only while the write buffer is written to the files, but checkpoints
+// and retention wait until Check returns. It returns the first damage as a *CorruptionError, or another error if it
+// could not finish.
 func (l *Log) Check(ctx context.Context) error {
 	return l.finish(ctx, func() error { return l.check(ctx) })
 }

@@ -148,10 +148,10 @@ type Watch struct {
 	waiter frontier.Waiter
 }
 
-// Start sends id to changed once: when a frontier of l differs from seen, or when l is closed,
-// fails or is truncated. That can happen before Start returns. A log that failed before Start
-// sends nothing for that. The channel must have capacity
-// for all watches that use it, because a number that does not fit is lost.
+// Start sends id to the channel changed once: when the frontier f of l differs from seen, or when l is closed, fails
+// or is truncated. That can happen before Start returns. If the log has already failed when Start is called, that
+// failure is not reported. The channel must have capacity for all watches that use it, because a number that does not
+// fit is lost.
 func (w *Watch) Start(l *Log, f Frontier, seen int64, changed chan<- int, id int) {
 	w.Stop()
 	w.waiter = frontier.Waiter{Kind: frontier.Kind(f), Offset: seen + 1, Changed: changed, ID: id}

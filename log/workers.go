@@ -54,7 +54,8 @@ type Workers struct {
 	journal atomic.Pointer[wal.Journal] // nil until a log has joined it
 }
 
-// NewWorkers starts the goroutines, of which n seal and prepare segments. The caller must call Close.
+// NewWorkers starts the background goroutines. n is the number of goroutines that seal and prepare segments. The
+// caller must call Close.
 func NewWorkers(n int) *Workers { return startWorkers(n, writeShards()) }
 
 func startWorkers(sealers, shards int) *Workers {
@@ -310,7 +311,7 @@ func (w *Workers) noteUnbuffered() {
 	}
 }
 
-// This file connects the logs to package freeing, and to the pace of background work.
+// The following functions connect the logs to package freeing, and to the pace of background work.
 
 // useFS sets the file system of a log that is being opened. Its segments leave their blocks to the workers when they
 // are removed, unless recovery or a full disk may need the space at once.
