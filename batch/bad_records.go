@@ -15,7 +15,7 @@ const RecordErrorsMax = 1000
 // bad.
 type RecordsError struct {
 	Records []*RecordError // in order of Index, each once, at most RecordErrorsMax
-	Count   int            // of all bad records, including those that are not listed
+	Count   int            // the number of bad records, including those that are not listed
 }
 
 func (e *RecordsError) Error() string {
@@ -36,8 +36,8 @@ func (e *RecordsError) Unwrap() []error {
 }
 
 // BadRecords returns the bad records that an error of Validate or of an append lists, at
-// most RecordErrorsMax. It returns none if the error is not about records. The text of
-// the error has their full number.
+// most RecordErrorsMax. It returns nil if the error is not about records. The error's message includes the total
+// number of bad records.
 func BadRecords(err error) []*RecordError {
 	if many, ok := errors.AsType[*RecordsError](err); ok {
 		return slices.Clone(many.Records)

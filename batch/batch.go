@@ -14,9 +14,9 @@ const lengthMinV2 = HeaderSize - OverheadSize
 // Frame returns the size in bytes of the batch that begins with head. It needs only the
 // first MagicEnd bytes, so a scanner can call it before it has read the batch.
 //
-// Errors: ErrShort if head is shorter; **MagicError for magic 0 and 1, together with the
-// size, so that a scanner can skip the message; *FormatError with ErrCorrupt if no batch
-// begins here.
+// Frame returns ErrShort if head has fewer than MagicEnd bytes, and a *FormatError that wraps ErrCorrupt if head is
+// not the start of a batch. For magic 0 and 1 it returns a *MagicError together with the size, so that a scanner can
+// skip the message.
 func Frame(head []byte) (size int64, err error) {
 	if len(head) < MagicEnd {
 		return 0, ErrShort
@@ -44,7 +44,7 @@ func frameRefused(length int32, magic int8) (int64, error) {
 // Parse returns the first batch of b, which aliases b. It checks the framing only; Check
 // and Rules.Validate check the rest.
 //
-// Errors: ErrShort if b ends before the batch does, and those of Frame.
+// Parse returns ErrShort if b ends before the batch does, and otherwise the errors of Frame.
 func Parse(b []byte) (Batch, error) {
 	size, err := Frame(b)
 	if err != nil {
@@ -60,8 +60,8 @@ func Parse(b []byte) (Batch, error) {
 // HeaderSize bytes.
 func CRC(b Batch) uint32 { return crc32c.Sum(b[posAttributes:]) }
 
-// CheckCRC compares the checksum in the header of b, which Parse returned,
-// with that of its bytes. The error is a *FormatError with ErrCorrupt.
+// CheckCRC computes the checksum of b, which must come from Parse, and compares it with the checksum in the header.
+// If they differ, it returns a *FormatError that wraps ErrCorrupt.
 func (b Batch) CheckCRC() error {
 	if got, want := CRC(b), b.CRC(); got != want {
 		return corrupt(posCRC, "CRC is %08x, header says %08x", got, want)
@@ -73,7 +73,7 @@ func (b Batch) CheckCRC() error {
 // leader accepted: b is exactly one batch, its checksum is right, and base offset, last
 // offset and record count are in range. It does not read the records. b may be any bytes.
 //
-// Errors: those of Parse; *FormatError with ErrCorrupt.
+// Check returns the errors of Parse, or a *FormatError that wraps ErrCorrupt.
 func (b Batch) Check() error {
 	size, err := Frame(b)
 	if err != nil {

@@ -6,10 +6,12 @@ import (
 	"math"
 )
 
-// BuilderOptions are the header fields that a Builder does not compute. The zero value
-// means producer 0 with epoch 0 and sequence 0; start from Plain for a batch without a
-// producer. A log takes the first batch with the zero value. It refuses later ones with other
-// records, and reports those with the same records as duplicates.
+// BuilderOptions are the header fields that a Builder does not compute. For a batch without a producer, start from
+// Plain.
+//
+// The zero value means producer 0 with epoch 0 and sequence 0. A log accepts the first batch that is built with the
+// zero value, and every later one looks like a retry of it. The log reports such a batch as a duplicate if it has the
+// same records, and refuses it otherwise.
 type BuilderOptions struct {
 	BaseOffset    int64
 	Producer      Producer
@@ -19,11 +21,10 @@ type BuilderOptions struct {
 	Control       bool
 	Timestamps    TimestampType
 	Codec         Codec
-	Level         int // of compression, see Compress; 0: Kafka's default
+	Level         int // the compression level, as in Compress; 0 selects Kafka's default
 }
 
-// Plain are the options of a batch whose producer is neither idempotent nor
-// transactional.
+// Plain holds the options for a batch whose producer is neither idempotent nor transactional.
 var Plain = BuilderOptions{Producer: NoProducer, BaseSequence: None, LeaderEpoch: None}
 
 // Builder builds batches, one at a time, directly in the caller's buffer:
@@ -95,8 +96,9 @@ func (w *Builder) Len() int { return len(w.records.b) - w.start }
 // the Builder drops its reference to dst. On error it returns dst with its old length.
 // The batch is valid until the caller uses dst again, for example in the next Reset.
 //
-// Errors: ErrInvalidRecord if Reset was not called or no record was added, ErrTooLarge,
-// ErrInvalidTimestamp for an unknown type or for timestamps whose difference overflows, ErrUnsupportedCodec.
+// Finish returns ErrInvalidRecord if Reset was not called or no record was added. It returns ErrInvalidTimestamp for
+// an unknown timestamp type, or if the difference between two timestamps overflows. The other errors are ErrTooLarge
+// and ErrUnsupportedCodec.
 func (w *Builder) Finish() ([]byte, error) {
 	e := &w.records
 	if !w.begun {

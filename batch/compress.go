@@ -37,10 +37,10 @@ var errTruncated = errors.New("data ends too early")
 
 // Compress compresses src and appends the result to dst, in the framing that Kafka
 // expects for records of magic 2. level has Kafka's meaning for the codec, and 0 is
-// Kafka's default. Levels are −1 (= 6, the default) and 1–9 for gzip, 1–17 for lz4
-// (default 9, the fast one), and negative values up to 22 for zstd (default 3). snappy
-// and none ignore it. A level out of range counts as the nearest valid one. Compress is
-// safe for concurrent use.
+// Kafka's default. gzip has the levels 1 to 9, and −1 selects its default, which is 6. lz4 has the levels 1 to 17,
+// and its default, 9, selects the fast compressor. The levels of zstd range from negative values to 22, and its
+// default is 3. CodecSnappy and CodecNone ignore level. A level out of range is replaced by the nearest valid one.
+// Compress is safe for concurrent use.
 //
 // It returns a wrapped ErrUnsupportedCodec for an unassigned codec id.
 func Compress(dst, src []byte, c Codec, level int) ([]byte, error) {
@@ -59,15 +59,14 @@ func Compress(dst, src []byte, c Codec, level int) ([]byte, error) {
 	return dst, fmt.Errorf("%v: %w", c, ErrUnsupportedCodec)
 }
 
-// Decompress decompresses src and appends the result to dst. limit is the largest result
-// in bytes; 0 means DefaultDecompressedMax, and values above 2 GiB count as 2 GiB. Memory
-// grows with the actual output, not with a size that src claims. It can exceed the limit
-// by one block of the codec before the excess is noticed; the zstd decoder can double
-// that for blocks that consist of literals only. Like Kafka's reader, Decompress ignores
-// bytes after an LZ4 frame, and after a gzip member unless they are another member. On
-// error it returns dst with its old length. Decompress is safe for concurrent use.
+// Decompress decompresses src and appends the result to dst. limit is the maximum size of the decompressed data, in
+// bytes. A limit of 0 means DefaultDecompressedMax, and a limit above 2 GiB is reduced to 2 GiB. Memory grows with
+// the actual output, not with a size that src claims. Memory use can exceed the limit by one block of the codec
+// before Decompress notices the excess. The zstd decoder can double that for blocks that consist of literals only.
+// Like Kafka's reader, Decompress ignores bytes after an LZ4 frame, and after a gzip member unless they are another
+// member. On error it returns dst with its old length. Decompress is safe for concurrent use.
 //
-// Errors (wrapped): ErrDecompressedTooLarge, ErrCorrupt, ErrUnsupportedCodec.
+// The error wraps ErrDecompressedTooLarge, ErrCorrupt or ErrUnsupportedCodec.
 func Decompress(dst, src []byte, c Codec, limit int) ([]byte, error) {
 	if limit <= 0 {
 		limit = DefaultDecompressedMax

@@ -66,7 +66,7 @@ func ReadControl(key []byte) (version int16, t ControlType, err error) {
 
 // ReadMarker returns the marker in b, which must come from Parse. ok is false if b has
 // none: it holds data, a control record of another type, or no record because compaction
-// removed it. Errors: ErrInvalidRecord, and those of Decompress.
+// removed it. ReadMarker returns ErrInvalidRecord for an invalid record, and the errors of Decompress.
 func ReadMarker(b Batch) (m Marker, ok bool, err error) {
 	if !b.IsControl() || b.RecordCount() == 0 {
 		return Marker{}, false, nil
@@ -99,8 +99,8 @@ func ReadMarker(b Batch) (m Marker, ok bool, err error) {
 	}, true, nil
 }
 
-// AppendMarker appends a batch with the marker m to dst, 78 bytes. Its base offset is 0
-// and it has no leader epoch, because the log sets both.
+// AppendMarker appends a batch with the marker m to dst. The batch takes 78 bytes. Its base offset is 0 and it has no
+// leader epoch, because the log sets both.
 func AppendMarker(dst []byte, m Marker) []byte {
 	start := len(dst)
 	dst = append(dst, make([]byte, HeaderSize)...)

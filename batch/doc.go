@@ -9,16 +9,15 @@
 // batch (or, if it is compressed, a buffer that belongs to the Records). Parsing,
 // checking, validating, iterating and building allocate nothing in steady state.
 //
-// Invalid bytes result in an error, never in a panic. Memory is never sized by a number
-// in the input: it grows with the bytes that are present or that a codec actually
-// produces, up to a limit that the caller sets.
+// Invalid bytes result in an error, never in a panic. The package never allocates memory because of a size that the
+// input claims. Memory use grows with the bytes that are present or that a codec actually produces, up to a limit
+// that the caller sets.
 //
-// There are two levels of strictness. Check is for batches that a leader has already
-// stored (appends of replicas, recovery, reading). It checks framing, checksum and
-// offsets only, because Kafka stores batches that this package would not accept from a
-// client. Rules.Validate is for a leader that receives a batch from a client. It refuses
-// everything that Kafka refuses, and some batches that Kafka accepts although they harm
-// consumers; Rules lists these.
+// There are two levels of strictness. Batch.Check is for batches that a leader has already stored, so replication,
+// recovery and reads use it. It checks framing, checksum and offsets only, because Kafka stores batches that this
+// package would not accept from a client. Rules.Validate is for a leader that receives a batch from a client. It
+// refuses everything that Kafka refuses, and some batches that Kafka accepts although they harm consumers; Rules
+// lists these.
 //
 // # Not in this package
 //
@@ -35,8 +34,9 @@
 //
 // # Format
 //
-// A batch has a header of 61 bytes, which header.go draws. control.go has the format of markers. The records follow the
-// header, and are compressed together if its attributes name a codec. A record is encoded as
+// A batch has a header of 61 bytes, which the comment of HeaderSize shows. The file control.go describes the format
+// of transaction markers. The records follow the header, and are compressed together if its attributes name a codec.
+// A record is encoded as
 //
 //	length  attributes  timestamp  offset  key     key  value   value  header  headers
 //	varint  int8 = 0    delta      delta   length       length         count
@@ -66,11 +66,11 @@
 //
 //  1. gzip has one or more members, and other bytes after a member are ignored. The package writes one member, by
 //     default at level 6.
-//  2. snappy has the framing that snappy.go draws. One raw block without that header is also accepted, and so are
-//     concatenated streams. A copy with offset 0 is an error. The package writes blocks of 32 KiB of input.
-//  3. lz4 has one frame with independent blocks, which lz4.go draws. The checksums of the header and the blocks are
-//     verified. The content size, the content checksum and trailing bytes are ignored. The package writes blocks of 64
-//     KiB, without a content size or a checksum.
+//  2. snappy has the framing that is shown in snappy.go. One raw block without this framing is also accepted, and so
+//     are concatenated streams. A copy with offset 0 is an error. The package writes blocks of 32 KiB of input.
+//  3. lz4 has one frame with independent blocks, as shown in lz4.go. The checksums of the header and the blocks are
+//     verified. The content size, the content checksum and trailing bytes are ignored. The package writes blocks of
+//     64 KiB, without a content size or a checksum.
 //  4. zstd has frames and skippable frames, whose window may be up to 128 MiB. The package writes one frame without a
 //     checksum, with a window of up to 2 MiB.
 package batch

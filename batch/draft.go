@@ -7,9 +7,9 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/crc32c"
 )
 
-// Draft is a batch that is not encoded yet. It stands for the bytes that a Builder makes of its
-// options and records. A log encodes it where the batch is stored, which spares a copy, a checksum
-// and the check of the structure.
+// Draft is a batch that is not encoded yet. Encoding it gives the same bytes that a Builder produces from the same
+// options and records. A log encodes a draft directly into the place where the batch is stored, which saves a copy, a
+// checksum computation and the validation of the batch's structure.
 //
 // Start from Plain, as in Draft{BuilderOptions: Plain}, unless the batch has a producer.
 type Draft struct {
@@ -19,8 +19,9 @@ type Draft struct {
 
 // DraftRecord has the arguments of Builder.Add.
 type DraftRecord struct {
-	// Timestamp is in ms since 1970, such as time.Now().UnixMilli(), or None. The value 0 means 1970, and
-	// not now. AppendDraft refuses a draft without a later timestamp if retention would delete it for that.
+	// Timestamp is in ms since 1970, such as time.Now().UnixMilli(), or None. The value 0 means 1970, not the current
+	// time. If no record of a draft has a later timestamp, and retention would therefore delete the records,
+	// AppendDraft refuses the draft.
 	Timestamp  int64
 	Key, Value []byte // nil is null
 	Headers    []RecordHeader
@@ -37,9 +38,9 @@ func (d *Draft) Build(dst []byte) ([]byte, error) {
 	return w.Finish()
 }
 
-// Measure reports whether d is uncompressed and follows the rules. If so it sets h, except for the
-// checksum, and Encode can write the batch. Otherwise Build and Validate decide, and return what
-// is wrong.
+// Measure reports whether d is uncompressed and follows the rules. If so, it fills in h except for the checksum, and
+// Draft.Encode can write the batch. Otherwise call Draft.Build and then Validate, which return an error if the batch
+// is invalid.
 func (r *Rules) Measure(d *Draft, h *Header) bool {
 	if d.Codec != CodecNone || d.Timestamps > LogAppendTime || d.BaseOffset != 0 || len(d.Records) == 0 {
 		return false
@@ -74,9 +75,9 @@ func (r *Rules) Measure(d *Draft, h *Header) bool {
 	return r.checkHeader(h) == nil
 }
 
-// Encode writes the batch into the first h.Size bytes of dst, and sets h.CRC. h is from
-// Rules.Measure, and d must not have changed since. The caller may have changed base offset, leader
-// epoch, maximum timestamp and timestamp type in h.
+// Encode writes the batch into the first h.Size bytes of dst, and sets h.CRC. h must have been set by Rules.Measure,
+// and d must not have changed since. The caller may have changed base offset, leader epoch, maximum timestamp and
+// timestamp type in h.
 func (d *Draft) Encode(dst []byte, h *Header) {
 	dst = dst[:h.Size]
 	putFields((*[HeaderSize]byte)(dst), h, h.Size)

@@ -5,31 +5,31 @@ import (
 	"fmt"
 )
 
-// The classes of errors of a batch. The number in each comment is the error code that
+// These are the errors of a batch. Test for them with errors.Is. The number in each comment is the error code that
 // Kafka returns to a producer.
 var (
-	// ErrShort: the bytes end before the batch or its header does, as in a torn tail or
-	// in a fetch response that was cut at its size limit.
+	// ErrShort means that the bytes end before the batch or its header does, as in a torn tail or in a fetch response
+	// that was cut at its size limit.
 	ErrShort = errors.New("batch: bytes end before the batch does")
-	// ErrCorrupt: framing, checksum or compressed data are wrong (2).
+	// ErrCorrupt means that the framing, the checksum or the compressed data is wrong (2).
 	ErrCorrupt = errors.New("batch: corrupt")
-	// ErrLegacyMagic: a message of format 0 or 1, written before Kafka 0.11 (87).
+	// ErrLegacyMagic means that a message has format 0 or 1, which Kafka wrote before release 0.11 (87).
 	ErrLegacyMagic = errors.New("batch: message format 0 or 1 is not supported, only 2")
-	// ErrInvalidRecord: the batch is undamaged but breaks a rule (87).
+	// ErrInvalidRecord means that the batch is undamaged but breaks a rule (87).
 	ErrInvalidRecord = errors.New("batch: invalid record")
-	// ErrInvalidTimestamp: a timestamp is outside the range that the topic allows (32).
+	// ErrInvalidTimestamp means that a timestamp is outside the range that the topic allows (32).
 	ErrInvalidTimestamp = errors.New("batch: invalid timestamp")
-	// ErrTooLarge: the batch exceeds the size limit (10).
+	// ErrTooLarge means that the batch exceeds the size limit (10).
 	ErrTooLarge = errors.New("batch: too large")
-	// ErrUnsupportedCodec: the codec id is not assigned (76).
+	// ErrUnsupportedCodec means that the codec id is not assigned (76).
 	ErrUnsupportedCodec = errors.New("batch: unknown compression codec")
-	// ErrDecompressedTooLarge: the decompressed records exceed the limit (10).
+	// ErrDecompressedTooLarge means that the decompressed records exceed the limit (10).
 	ErrDecompressedTooLarge = errors.New("batch: decompressed records exceed the limit")
 )
 
 // FormatError is an error at a position in a batch.
 type FormatError struct {
-	Pos    int    // of the field, in bytes from the start of the batch
+	Pos    int    // the position of the bad field, in bytes from the start of the batch
 	Reason string // what is wrong with it
 	Err    error  // one of the errors of this package
 }
@@ -56,7 +56,7 @@ func (e *MagicError) Unwrap() error { return ErrLegacyMagic }
 
 // RecordError is the error of one record in a batch.
 type RecordError struct {
-	Index  int    // of the record in the batch, from 0
+	Index  int    // the index of the record in the batch, counted from 0
 	Pos    int    // where it begins, in bytes from the start of the decompressed records
 	Reason string // what is wrong
 	Err    error  // one of the errors of this package

@@ -22,9 +22,9 @@ import (
 // The CRC covers the batch from the attributes on. Base offset, length, leader epoch and
 // magic are not covered.
 //
-// Numbers are big-endian and signed, and the length counts the bytes after its own field. The lowest three bits of the
-// attributes have the codec. Bit 3 means LogAppendTime, bit 4 a transactional batch, bit 5 a control batch, and bit 6
-// that the base timestamp is a delete horizon.
+// Numbers are big-endian and signed, and the length counts the bytes after its own field. The lowest three bits of
+// the attributes hold the codec id. Bit 3 means LogAppendTime, bit 4 a transactional batch, bit 5 a control batch,
+// and bit 6 that the base timestamp is a delete horizon.
 const (
 	HeaderSize = 61 // bytes before the records
 	// OverheadSize is the size of the fields that batchLength does not count.
@@ -170,8 +170,8 @@ func (b Batch) Header() (h Header) {
 	return h
 }
 
-// Decode sets h to the header of b. Unlike Batch.Header it copies no struct, which takes longer
-// than decoding one.
+// Decode sets h to the header of b. It is faster than Batch.Header, which returns a copy of the struct, because
+// copying takes longer than decoding.
 func (h *Header) Decode(b Batch) {
 	b = b[:len(b):len(b)][:HeaderSize:HeaderSize] // a constant size spares all further checks
 	h.BaseOffset = b.BaseOffset()
@@ -213,7 +213,7 @@ func AddSequence(s, n int32) int32 {
 	return s + n
 }
 
-// SubSequence returns the sequence n records before s, with the same wrap.
+// SubSequence returns the sequence n records before s. Sequences wrap as they do in AddSequence.
 func SubSequence(s, n int32) int32 {
 	if s < n {
 		return math.MaxInt32 - (n - s) + 1

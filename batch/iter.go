@@ -18,8 +18,8 @@ type Records struct {
 	//lint:ignore U1000 owner.Inside uses it.
 	recordsAccess
 
-	// Limit is the largest size of the decompressed records, in bytes; 0:
-	// DefaultDecompressedMax. Set it before Reset.
+	// Limit is the largest size of the decompressed records, in bytes. The default is DefaultDecompressedMax. Set it
+	// before Reset.
 	Limit int
 
 	b      []byte // the records, decompressed
@@ -40,8 +40,7 @@ type Records struct {
 
 // Reset starts the iteration over the records of b, which must come from Parse. It
 // decompresses them if necessary, into a buffer that it keeps until Close or the next
-// Reset. Keys, values and headers of records are valid until then. Err returns the error
-// of a codec.
+// Reset. Keys, values and headers of records are valid until then. If decompression fails, Err returns the error.
 func (r *Records) Reset(b Batch) {
 	r.pos, r.index, r.err, r.source = 0, 0, nil, nil
 	if len(b) < HeaderSize {

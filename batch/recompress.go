@@ -8,12 +8,12 @@ import (
 // compressorBytes is about the memory of a compressor of gzip or lz4. Those of zstd are shared by all callers.
 const compressorBytes = 1 << 20
 
-// Recompress returns a new batch with the header and the records of b, and another codec. For level
-// see Compress. b may be any bytes. It gets the checks of Validate for size, checksum and header, and
-// the result must fit SizeMax too. The records are not read: validate the result. Budget is asked for
-// all memory, that of the result included.
+// Recompress returns a new batch with the header and the records of b, compressed with the codec c. Compress
+// describes level. b may be any bytes. Recompress checks the size, the checksum and the header of b as Validate does,
+// and the result must not exceed SizeMax either. It does not check the records, so call Validate on the result.
+// Budget is charged for all memory, including the memory of the result.
 //
-// Errors: those of Validate.
+// Recompress returns the same errors as Validate.
 func (r *Rules) Recompress(b Batch, c Codec, level int) (Batch, error) {
 	var h Header
 	if len(b) >= HeaderSize {

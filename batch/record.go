@@ -9,7 +9,7 @@ import (
 // the buffer of the Records that decompressed it.
 type Record struct {
 	Offset         int64
-	Timestamp      int64 // ms; None: no timestamp. With LogAppendTime it is that of the batch
+	Timestamp      int64 // in Unix milliseconds, or None; with LogAppendTime, the timestamp of the batch
 	TimestampDelta int64 // as stored
 	OffsetDelta    int32
 	Size           int    // in bytes, length prefix included, decompressed
@@ -61,8 +61,8 @@ func (h Headers) All() iter.Seq2[[]byte, []byte] {
 	}
 }
 
-// Get returns the value of the last header with a key, as Kafka's lastHeader does, and reports whether there is one. A nil
-// value is null. It is valid as long as its record.
+// Get returns the value of the last header with the given key, as Kafka's lastHeader does, and reports whether there
+// is one. A nil value is null. It is valid as long as its record.
 func (h Headers) Get(key string) (value []byte, found bool) {
 	for k, v := range h.All() {
 		if string(k) == key {

@@ -7,8 +7,8 @@ import (
 )
 
 // Restamp does the same as SetMaxTimestamp for a caller that must not write to the batch.
-// head is a copy of the header and body are the records. Restamp sets the timestamp type
-// and the maximum timestamp in head, and recomputes the CRC over both.
+// head is a copy of the header, and body holds the records. Restamp sets the timestamp type and the maximum timestamp
+// in head, and recomputes the CRC over both.
 func Restamp(head Batch, body []byte, t TimestampType, max int64) {
 	head[posAttributes+1] = head[posAttributes+1]&^attrAppendTime | byte(t)<<3
 	binary.BigEndian.PutUint64(head[posMaxTimestamp:], uint64(max))

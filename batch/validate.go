@@ -14,35 +14,35 @@ const DefaultSizeMax = 1<<20 + OverheadSize
 // the same order and with the same classes of errors. In addition they refuse batches
 // that would harm consumers or producers:
 //
-//   - bytes behind the batch, which Kafka drops silently
+//   - bytes after the end of the batch, which Kafka drops silently
 //   - a producer id without an epoch, a transactional batch without a producer
-//     id, records whose offset deltas are not 0, 1, 2 …, in a compressed batch
-//     a record whose length is wrong (ErrInvalidRecord)
+//     id, records whose offset deltas are not 0, 1, 2 and so on, or a record with a wrong length in a compressed
+//     batch (ErrInvalidRecord)
 //   - timestamps whose sum of base and delta overflows 64 bits (ErrInvalidTimestamp)
 //   - records that decompress to more than DecompressedMax
 //
-// As in Kafka, a timestamp before 1970 is valid unless BeforeMax refuses it. It counts as None
-// for the greatest timestamp, and so for indexes and ages.
+// As in Kafka, a timestamp before 1970 is valid unless BeforeMax refuses it. Such a timestamp is treated as None when
+// the greatest timestamp is computed, so it affects neither the time index nor the age of a segment.
 //
 // For a payload that its codec cannot read, and for a codec that does not exist, Kafka
-// returns an unknown server error (−1). Validate returns ErrCorrupt and
-// ErrUnsupportedCodec.
+// returns an unknown server error (−1). Validate returns ErrCorrupt in the first case, and ErrUnsupportedCodec in the
+// second.
 //
 // The zero value is right for a topic with Kafka's default configuration, except that it
 // does not limit timestamps in the future. Validate does not change the Rules.
 type Rules struct {
-	SizeMax         int           // bytes of the whole batch, compressed; 0: DefaultSizeMax
-	DecompressedMax int           // bytes of its records, decompressed; 0: DefaultDecompressedMax
-	KeysRequired    bool          // compacted topic: a null key is refused
-	Timestamps      TimestampType // of the topic
-	// The largest distance of timestamps from Now, in ms; 0: no limit. They apply to
-	// CreateTime only.
+	SizeMax         int           // the limit for the whole compressed batch, in bytes; 0 means DefaultSizeMax
+	DecompressedMax int           // the limit for the decompressed records; 0 means DefaultDecompressedMax
+	KeysRequired    bool          // refuses records with a null key, as a compacted topic does
+	Timestamps      TimestampType // the timestamp type of the topic
+	// BeforeMax and AfterMax limit how far a timestamp may be before or after Now, in ms. The value 0 means no limit.
+	// They apply to CreateTime only.
 	BeforeMax, AfterMax int64
-	Now                 int64 // ms since 1970
+	Now                 int64 // the current time, in ms since 1970
 	// Coordinator is set for batches from the local transaction or group coordinator. It
 	// may write control records, and data without a sequence.
 	Coordinator bool
-	// Budget is asked for the memory of decompression; nil: none.
+	// Budget, if it is not nil, is charged for the memory that decompression needs.
 	Budget Budget
 }
 
@@ -60,9 +60,11 @@ type Validated struct {
 // batch. For a valid batch nothing is allocated, except by a codec whose pool is empty.
 // Validate is safe for concurrent use.
 //
-// Errors: *FormatError or *RecordError with ErrCorrupt, ErrLegacyMagic,
-// ErrInvalidRecord, ErrInvalidTimestamp or ErrTooLarge; *RecordsError if several
-// records are bad; ErrUnsupportedCodec and those of Decompress, wrapped.
+// Validate returns these errors:
+//   - A *FormatError or a *RecordError that wraps ErrCorrupt, ErrLegacyMagic, ErrInvalidRecord, ErrInvalidTimestamp
+//     or ErrTooLarge.
+//   - A *RecordsError if several records are bad.
+//   - An error that wraps ErrUnsupportedCodec or an error of Decompress.
 func (r *Rules) Validate(b Batch) (Validated, error) {
 	var h Header
 	if len(b) >= HeaderSize {
