@@ -8,7 +8,7 @@
 //
 // # Forms
 //
-// Each index has two forms behind one type:
+// Each of the three index types has two forms:
 //
 //   - The memory form (New…, Load…, Truncated) belongs to the active segment and grows.
 //     Its entries are in chunks of bytes that never move. They have no pointers, so the
@@ -31,8 +31,8 @@
 //
 // # Concurrency
 //
-// One goroutine at a time may append, while any number read without a lock. A reader sees
-// a prefix of the entries: all whose append returned before the read, and possibly more.
+// One goroutine at a time may append, while any number read without a lock. A reader sees a prefix of the entries.
+// The prefix includes every entry whose append returned before the read, and possibly later entries.
 //
 // # Format
 //
@@ -61,6 +61,6 @@
 //	            the marker was appended, non-decreasing
 //
 // Kafka preallocates .index and .timeindex, so that the file of an active segment, or one
-// left by a crash, ends in zeros. The Load functions stop there. The View functions
-// accept only trimmed files.
+// left by a crash, ends in zeros. The Load functions stop at these zeros. The View functions accept only files from
+// which the zeros were trimmed.
 package index

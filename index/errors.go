@@ -6,12 +6,11 @@ import (
 )
 
 var (
-	// ErrUnordered: the entry does not come after the last one.
+	// ErrUnordered means that an appended entry does not come after the last entry.
 	ErrUnordered = errors.New("index: entry out of order")
-	// ErrOverflow: an offset or a position does not fit in the 32 bits of the file. Roll
-	// the segment first.
+	// ErrOverflow means that an offset or a position does not fit in the 32 bits of the file. Roll the segment first.
 	ErrOverflow = errors.New("index: offset or position out of range")
-	// ErrReadOnly: views cannot be appended to.
+	// ErrReadOnly means that the index comes from a View function, so it accepts no appends.
 	ErrReadOnly = errors.New("index: append to a view")
 )
 
@@ -25,7 +24,7 @@ const (
 // FormatError reports invalid bytes in an index file. Rebuild the index from the log.
 type FormatError struct {
 	Kind   string // suffix of the file: .index, .timeindex or .txnindex
-	Pos    int64  // of the bad entry or of the extra bytes, from the start of the file
+	Pos    int64  // the position of the bad entry or of the extra bytes, from the start of the file
 	Reason string
 }
 

@@ -21,9 +21,9 @@ const (
 // bytes, where the batch starts.
 type OffsetEntry struct{ Offset, Pos int64 }
 
-// Offset is the offset index of one segment: a sparse list of batches, in which a read
-// finds the position to start scanning from. One goroutine at a time may call Append; all
-// other methods are safe for concurrent use.
+// Offset is the offset index of one segment: a sparse list of batches and their positions. A read uses it to find the
+// position at which to start scanning. One goroutine at a time may call Append; all other methods are safe for
+// concurrent use.
 type Offset struct {
 	base int64
 	file file
@@ -59,10 +59,9 @@ func ViewOffset(base int64, b []byte) (*Offset, error) {
 	return x, nil
 }
 
-// LoadOffset returns an index in memory form from the bytes of a file that may end in
-// zeros or garbage: that of an active segment, or one left by a crash. It copies entries
-// from the front as long as they are in order, below endOffset and below endPos, and
-// ignores the rest. The index does not keep b.
+// LoadOffset returns an index in memory form from the bytes of a file that may end in zeros or garbage, such as the
+// file of an active segment or a file left by a crash. It copies entries from the front as long as they are in order,
+// below endOffset and below endPos, and ignores the rest. The index does not keep b.
 func LoadOffset(base int64, b []byte, endOffset, endPos int64) *Offset {
 	x := NewOffset(base)
 	for ; len(b) >= OffsetEntrySize; b = b[OffsetEntrySize:] {
@@ -105,8 +104,8 @@ func (x *Offset) Append(e OffsetEntry) error {
 }
 
 // Lookup returns the entry with the greatest offset that is not above offset, or the base
-// offset at position 0 if there is none. If a mapped view cannot be read any more, the
-// position is −1, where no batch is.
+// offset at position 0 if there is none. If a mapped view cannot be read any more, the returned position is −1, which
+// is not the position of any batch.
 func (x *Offset) Lookup(offset int64) OffsetEntry {
 	if !x.file.sealed {
 		return x.lookup(offset)
@@ -192,7 +191,7 @@ func (x *Offset) Truncated(offset int64) *Offset {
 func (x *Offset) AppendTo(dst []byte, from int) []byte { return x.file.appendTo(dst, from) }
 
 // Check checks every entry. It returns a *FormatError for the first that is out of order.
-// Only a view can have one.
+// Only a view can contain such an entry.
 func (x *Offset) Check() error {
 	last := x.start()
 	for i := range x.Len() {

@@ -24,9 +24,9 @@ type TimeEntry struct{ Timestamp, Offset int64 }
 // noTimestamp is the timestamp of records that have none. They get no entry.
 const noTimestamp = -1
 
-// Time is the time index of one segment: the running maximum of its timestamps, in which
-// a search by time finds the offset to start scanning from. One goroutine at a time may
-// call MaybeAppend; all other methods are safe for concurrent use.
+// Time is the time index of one segment: the running maximum of its timestamps. A search by time uses it to find the
+// offset at which to start scanning. One goroutine at a time may call MaybeAppend; all other methods are safe for
+// concurrent use.
 type Time struct {
 	base int64
 	file file
@@ -62,10 +62,9 @@ func ViewTime(base int64, b []byte) (*Time, error) {
 	return x, nil
 }
 
-// LoadTime returns an index in memory form from the bytes of a file that may end in zeros
-// or garbage: that of an active segment, or one left by a crash. It copies entries from
-// the front as long as they are in order and below endOffset, and ignores the rest. The
-// index does not keep b.
+// LoadTime returns an index in memory form from the bytes of a file that may end in zeros or garbage, such as the
+// file of an active segment or a file left by a crash. It copies entries from the front as long as they are in order
+// and below endOffset, and ignores the rest. The index does not keep b.
 //
 // Unlike in an offset index, a first entry of zeros can be valid: timestamp 0 at the base
 // offset. LoadTime accepts it unless more zeros follow, as in a preallocated file. Losing
@@ -90,11 +89,10 @@ func LoadTime(base int64, b []byte, endOffset int64) *Time {
 
 func (x *Time) start() TimeEntry { return TimeEntry{Timestamp: noTimestamp, Offset: x.base} }
 
-// MaybeAppend appends the entry if its timestamp is larger than that of the last one, or
-// not negative if the index is empty. It reports whether it appended the entry. It
-// returns ErrUnordered if the offset of such an entry is below that of the last one, and
-// ErrOverflow if it does not fit in the file or is below the base. It returns ErrReadOnly
-// for a view.
+// MaybeAppend appends e if its timestamp is larger than the timestamp of the last entry, and reports whether it did.
+// An empty index accepts any timestamp that is not negative. If the timestamp qualifies, MaybeAppend returns
+// ErrUnordered if the offset is below the offset of the last entry, and ErrOverflow if the offset does not fit in the
+// file or is below the base offset. It returns ErrReadOnly for a view.
 func (x *Time) MaybeAppend(e TimeEntry) (bool, error) {
 	if x.file.sealed {
 		return false, ErrReadOnly
@@ -180,7 +178,7 @@ func (x *Time) Truncated(offset int64) *Time {
 func (x *Time) AppendTo(dst []byte, from int) []byte { return x.file.appendTo(dst, from) }
 
 // Check checks every entry. It returns a *FormatError for the first that is out of order.
-// Only a view can have one.
+// Only a view can contain such an entry.
 func (x *Time) Check() error {
 	last := x.start()
 	for i := range x.Len() {

@@ -70,10 +70,9 @@ func ViewTxn(base int64, b []byte) (*Txn, error) {
 	return x, nil
 }
 
-// LoadTxn returns an index in memory form from the bytes of a file that may end in zeros
-// or garbage: that of an active segment, or one left by a crash. It copies entries from
-// the front as long as they are valid, in order, and have their marker below endOffset,
-// and ignores the rest. The index does not keep b.
+// LoadTxn returns an index in memory form from the bytes of a file that may end in zeros or garbage, such as the file
+// of an active segment or a file left by a crash. It copies entries from the front as long as they are valid, in
+// order, and have their marker below endOffset, and ignores the rest. The index does not keep b.
 func LoadTxn(base int64, b []byte, endOffset int64) *Txn {
 	x := NewTxn(base)
 	for ; len(b) >= TxnEntrySize; b = b[TxnEntrySize:] {
@@ -117,14 +116,12 @@ func (x *Txn) Append(t AbortedTxn) error {
 
 // Overlapping appends to dst the transactions that end at or above from and begin below
 // upper, in the order of their markers. The search ends at the first entry whose last
-// stable offset is at or above upper, and complete is true then. All transactions below
-// upper had ended when that entry was written, so the caller need not search later
-// segments.
+// stable offset is at or above upper, and in that case complete is true. All transactions below upper had ended when
+// that entry was written, so the caller need not search later segments.
 //
 // The cost is that of a binary search plus the transactions found. It does not grow with
-// the number of aborted transactions outside the range, nor with a long one that spans
-// many others. Overlapping allocates only if dst is too small. The first call on a view
-// reads all of its entries.
+// the number of aborted transactions outside the range, even if one long transaction spans many others. Overlapping
+// allocates only if dst is too small. The first call on a view reads all of its entries.
 func (x *Txn) Overlapping(dst []AbortedTxn, from, upper int64) (_ []AbortedTxn, complete bool) {
 	n := x.Len()
 	x.verified()
@@ -192,8 +189,8 @@ func (x *Txn) Truncated(offset int64) *Txn {
 func (x *Txn) AppendTo(dst []byte, from int) []byte { return x.file.appendTo(dst, from) }
 
 // Check checks every entry. It returns a *FormatError for the first that has an unknown
-// version or is out of order. Only a view can have one. After Check, the first search in
-// a view need not read all entries.
+// version or is out of order. Only a view can contain such an entry. After Check, the first search in a view need not
+// read all entries.
 func (x *Txn) Check() error {
 	x.verified()
 	return x.defect
