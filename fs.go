@@ -13,15 +13,14 @@ import (
 // ReadDir and Stat, as in package os, and SyncDir, Lock and Place. "go doc
 // github.com/oncelog/oncelog/internal/storage.FS" describes what each must do.
 //
-// To write one, use package os, or wrap another FS and its files. That costs some speed, because
-// reads then copy their bytes and backups copy their files, but it keeps the protections.
+// To implement an FS, use package os, or wrap another FS and its files. Such an FS is somewhat slower, because reads
+// then copy their bytes and backups copy their files, but the store keeps its protections against data loss.
 //
-// One protection depends on the FS. After a failed sync, Linux can keep cached pages whose later
-// writes never reach the disk, so recovery must replace those pages. Let Stat return the FileInfo
-// of the file that has the bytes, or one that embeds it. The store finds that file by the method
-// Sys, and may open it without the FS. A method "Unwrap() File" of the wrapper's files serves too.
-// Otherwise recovery uses direct writes, which are much slower. For those, OpenFile must pass on
-// all flags, and WriteAt must pass on its buffer and keep its position aligned to 4,096 bytes.
+// One protection depends on the FS. After a failed sync, Linux can keep cached pages whose later writes never reach the
+// disk, so recovery must replace those pages. Let Stat return the FileInfo of the file that has the bytes, or one that
+// embeds it. The store finds that file through FileInfo.Sys, and may open it without the FS. Alternatively, give the
+// wrapper's files a method "Unwrap() File". Otherwise recovery uses direct writes, which are much slower. For those,
+// OpenFile must pass on all flags, and WriteAt must pass on its buffer and keep its position aligned to 4,096 bytes.
 //
 // With an FS that does none of this, recovery replaces whole segments by copies, which needs free
 // space. An FS that keeps a file in several files, such as a mirror, or that moves bytes without
@@ -30,8 +29,8 @@ import (
 //
 // If a wrapper hides its files and prevents direct writes, recovery logs one warning to slog.Default. Recovery
 // from a failed sync is unprotected in these cases:
-//   - The wrapper is of that kind, and either the disk has no space for the copy of a segment, or the sync was
-//     that of the journal's first initialization or of a Raft log.
+//   - The wrapper hides its files and prevents direct writes, and either the disk has no space for the copy of a
+//     segment, or the sync was that of the journal's first initialization or of a Raft log.
 //   - The wrapper keeps a file in several files, and names one of them through Sys or Unwrap. Only that one is
 //     protected.
 //   - The wrapper names its file, and moves bytes within the file without changing its length.
@@ -107,8 +106,8 @@ const (
 // or without a leading slash. Permissions are stored and not enforced. Files are renamed
 // within their directory only.
 //
-// A file can be mapped again while it is mapped, as far as it was written, mapped or at
-// most 1 MiB long when the oldest of these mappings was made.
+// While a file is mapped, another mapping can cover only its first 1 MiB, or the part that had been written or mapped
+// when the oldest of the open mappings was created.
 type MemFS struct{ mem *vfs.Mem }
 
 // NewMemFS returns an empty file system without a limit on its size.
@@ -128,8 +127,8 @@ func (m *MemFS) KillClone() *MemFS { return &MemFS{m.mem.KillClone()} }
 // in the copy.
 func (m *MemFS) CrashClone(o CrashOptions) *MemFS { return &MemFS{m.mem.CrashClone(o)} }
 
-// WriteBack makes some unsynced data durable, as a kernel may do at any time. Reads do not show
-// it, but a later CrashClone may have states of pages from between the last sync and now.
+// WriteBack makes some unsynced data durable, as a kernel may do at any time. Reads do not change, but a later
+// CrashClone may contain versions of pages that were written since the last sync.
 func (m *MemFS) WriteBack(o CrashOptions) { m.mem.WriteBack(o) }
 
 // SetCapacity limits the total size of all files. Writes beyond it fail with ENOSPC. 0 is no
@@ -151,9 +150,9 @@ func (m *MemFS) SetPlace(p Place) { m.mem.SetPlace(p) }
 // Used returns the bytes of all blocks in use.
 func (m *MemFS) Used() int64 { return m.mem.Used() }
 
-// LoseSyncDir simulates a SyncDir that fails: it makes some of the changes durable, and a power
-// loss undoes the others even after a later SyncDir. Such a loss is outside the guarantees of a
-// store: it can take whole files, with their acknowledged records.
+// LoseSyncDir simulates a SyncDir that fails: it makes some of the changes durable, and a power loss undoes the others
+// even after a later SyncDir. A store's guarantees do not cover such a loss, which can remove whole files, with their
+// acknowledged records.
 func (m *MemFS) LoseSyncDir(name string, o CrashOptions) { m.mem.LoseSyncDir(name, o) }
 
 // Open implements FS.
@@ -195,5 +194,5 @@ func (m *MemFS) Link(oldname, newname string) error { return m.mem.Link(oldname,
 // Clone fails with errors.ErrUnsupported: files in memory share no blocks.
 func (m *MemFS) Clone(oldname, newname string) error { return m.mem.Clone(oldname, newname) }
 
-// Space returns the bytes that SetCapacity leaves, and the capacity; both are -1 without one.
+// Space returns the free bytes and the capacity that SetCapacity has set. Both are -1 if there is no limit.
 func (m *MemFS) Space(dir string) (free, total int64) { return m.mem.Space(dir) }

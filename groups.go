@@ -24,12 +24,13 @@ import (
 // Groups has the offsets that consumer groups committed, as Kafka's records in
 // __consumer_offsets. All methods are safe for concurrent use.
 //
-// The state of a group is in one partition of that topic. If that is damaged, unreadable or
-// absent, as in one of several directories of a broker, every method for the group returns a
+// The state of a group is in one partition of that topic. That partition may be damaged or unreadable, or it may be
+// absent because the store is only one of a broker's several directories. Then every method for the group returns a
 // *StateError, which wraps ErrStateUnavailable.
 //
-// If retention or DeleteRecords removes only markers and aborted records from a group's offset on, the group has missed
-// nothing, and its offset moves to the new start of the partition. The offsets of Kafka's clients stay, as in Kafka.
+// Retention or DeleteRecords can move the start of a partition past a group's offset. If the group has missed only
+// markers and aborted records, the store moves its offset to the new start. Offsets that Kafka's clients have committed
+// do not move, as in Kafka.
 type Groups struct {
 	//lint:ignore U1000 owner.Inside uses it.
 	groupsAccess
@@ -369,10 +370,10 @@ func (g *Groups) DeleteOffsets(ctx context.Context, group string, partitions []T
 // what was read so far, and takes no lock.
 func (in groupsInside) MemoryBytes() int64 { return in.Of.offsets.MemoryBytes() }
 
-// Expire removes offsets older than Options.OffsetsRetention, if that is set, of groups without members. It
-// keeps the offsets of pipelines. It keeps others while an ongoing transaction commits to the partition, or a Reader
-// of the group for the topic is open. It also removes groups that have had neither members nor offsets
-// for ten minutes. The store calls it every ten minutes.
+// Expire removes the offsets that are older than Options.OffsetsRetention, if that is set, from groups without members.
+// It never removes the offsets of pipelines. It also keeps an offset while an ongoing transaction commits to its
+// partition, or while the group has an open Reader for its topic. It also removes groups that have had neither members
+// nor offsets for ten minutes. The store calls it every ten minutes.
 func (g *Groups) Expire(ctx context.Context) (int, error) {
 	if err := cmp.Or(g.store.leads(), g.closed()); err != nil {
 		return 0, err

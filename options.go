@@ -37,9 +37,11 @@ type Options struct {
 	// copied into this memory, and the commit journal makes it durable. All partitions share the
 	// buffer, and appends wait while it is full. The default is 64 MiB.
 	MemoryBytes int64
-	// JournalBytes is the size of the commit journal. The first append that needs the journal
-	// creates it, and a clean Close removes it. While it is full, flushes wait until a checkpoint
-	// has freed half of it. The default is 64 MiB.
+	// JournalBytes is the size of the commit journal. The first append that needs the journal creates it, and a clean
+	// Close removes it. While it is full, flushes wait until a checkpoint has freed half of it. The default is 64 MiB.
+	//
+	// Lower it in a program that starts often. Each time such a program runs and appends with DurabilityFsync, the
+	// store fills a new journal with up to this many bytes of zeros.
 	JournalBytes int64
 	// ParallelJournal turns on or off the journal's path for many cores, which writes a backlog in
 	// parallel pieces and wakes the appenders in parallel. Both paths give the same guarantees. By
@@ -106,30 +108,33 @@ type Options struct {
 	// appended since the last one. A long burst is then no faster than the disk. By default there is
 	// no limit.
 	BacklogBytesMax int64
-	// RetentionInterval is the time between two retention checks. The default is 5 minutes. If a
-	// run appends records to an existing store, its first check comes within 30 s of that, or in Close. An
-	// interval of more than a day turns this off, and with it all pending cleanup in Close.
+	// RetentionInterval is the time between two retention checks. The default is 5 minutes. If the program appends
+	// records to an existing store, the first check comes within 30 s of that append, or in Close if the store is
+	// closed sooner. An interval of more than a day turns off this early check, and also all pending cleanup in Close.
 	RetentionInterval time.Duration
 	// ProducerExpiration is the time after which the state of an idle producer is removed. The
 	// default is 24 hours.
 	ProducerExpiration time.Duration
-	// OffsetsRetention is the time after which the committed offsets of a group are removed, if the
-	// group is no pipeline's, and has no members and no open Reader. The group then processes its records again. By default
-	// offsets are kept until Groups.Delete, Groups.DeleteOffsets or DeleteTopic removes them. If package
-	// broker opens the store, the default is 7 days, as in Kafka, except for the offsets of Txn.SendOffsets.
+	// OffsetsRetention is the time after which the committed offsets of a group are removed, if the group has no
+	// members and no open Reader. The group then processes its records again. The offsets of pipelines never expire. By
+	// default offsets are kept until Groups.Delete, Groups.DeleteOffsets or DeleteTopic removes them. If package broker
+	// opens the store, the default is 7 days, as in Kafka, except for the offsets of Txn.SendOffsets.
 	OffsetsRetention time.Duration
-	// ProducersMax limits the number of producers whose state a partition keeps. Those that have
-	// been idle longest are removed first. By default there is no limit.
+	// ProducersMax limits the number of producers whose state a partition keeps. Those that have been idle longest are
+	// removed first. By default there is no limit.
+	//
+	// With default settings, idle producers never expire in a program that is always killed within 14 minutes, which is
+	// a hundredth of ProducerExpiration. Set ProducersMax in such a program.
 	ProducersMax int
 
-	// OnceWindow is how long Producer.SendOnce remembers an id after its first call. Choose more than
-	// the time for which clients repeat a request. An id may be remembered longer, above all after a
-	// restart, so do not use it for another request. The default is 5 minutes. Raise OnceIDsMax with it.
+	// OnceWindow is how long Producer.SendOnce remembers an id after its first call. Choose more than the time for
+	// which clients repeat a request. An id may be remembered longer, above all after a restart, so do not use it for
+	// another request. The default is 5 minutes. If you raise it, raise OnceIDsMax too.
 	OnceWindow time.Duration
-	// OnceIDsMax limits the number of ids that a topic can get within OnceWindow. Each takes at most
-	// 80 bytes of memory. At the limit, SendOnce refuses new ids with ErrTooManyIDs, and forgets none
-	// early. The store warns from four fifths on. Older ids that it remembers after a restart do not
-	// count. The default is 10 million, which is 115 ids a second for a window of a day.
+	// OnceIDsMax limits the number of ids that a topic can get within OnceWindow. Each takes at most 80 bytes of
+	// memory. At the limit, SendOnce refuses new ids with ErrTooManyIDs, and forgets none early. The store logs a
+	// warning when a topic reaches 80% of the limit. Ids that are older than the window, which the store may remember
+	// after a restart, do not count. The default is 10 million, which is 115 ids a second for a window of a day.
 	OnceIDsMax int
 
 	// ErasureTime is the time within which a removed record is erased from all files of the
@@ -157,9 +162,9 @@ type Options struct {
 	Now func() time.Time
 	// FS is the file system. The default is that of the operating system.
 	FS FS
-	// Logger receives the store's log messages. By default the store logs nothing, except that pools and
-	// pipelines report failed jobs, long waits and skipped records to slog.Default. So do the warnings
-	// about the limits of SendOnce.
+	// Logger receives the store's log messages. By default the store logs nothing, except that pools and pipelines
+	// report failed jobs, long waits and skipped records to slog.Default. The warnings about the limits of SendOnce go
+	// there too.
 	Logger *slog.Logger
 	// Events is called for each event, unless it is nil. It must not wait for the store or change
 	// it, for example by changing topics or by calling Reopen or Close.

@@ -124,8 +124,8 @@ func (p *Partition) Offsets() (log.Frontiers, error) {
 	return l.Frontiers(), nil
 }
 
-// Wait waits until one of the Offsets has reached offset. In a store that is open read-only they
-// never move: only a Reader follows what another process appends.
+// Wait waits until the frontier that which selects, such as the high watermark, has reached offset; see Offsets. In a
+// read-only store the frontiers never move, and only a Reader follows what another process appends.
 func (p *Partition) Wait(ctx context.Context, which log.Frontier, offset int64) error {
 	l, err := p.readable()
 	if err != nil {

@@ -10,9 +10,10 @@ import (
 	"github.com/oncelog/oncelog/internal/store/table"
 )
 
-// Get returns the value of a key in one of PipelineOptions.Tables, or nil if the key has none. It sees the worker's earlier
-// calls of Put, and otherwise the newest commit. So a join sees the present value of a key, and not that of the record's
-// time. The result is valid until the handler returns, and the handler may change it.
+// Get returns the value of a key in one of PipelineOptions.Tables, or nil if the key has none. It sees the worker's
+// earlier calls of Put, and otherwise the newest commit. So a join sees the current value of a key, and not the value
+// that the key had when the record was written. The result is valid until the handler returns, and the handler may
+// change it.
 //
 // Its errors are those of Txn.Get. If the key is nil or has values in two partitions, the handler may go on, for example
 // with a dead letter. Every other error ends the pipeline, even if the handler ignores it.
@@ -47,12 +48,14 @@ func (o *Output) Put(table string, key, value []byte) error {
 	return to.refuseFor(table, err)
 }
 
-// Each is Table.Each for one of PipelineOptions.Tables. It sees the worker's earlier calls of Put, and f may use the Output.
-// It is like a Get of each row that f gets, also towards the limit of Txn.Put. So it does not read the keys that are absent.
+// Each is Table.Each for one of PipelineOptions.Tables. It sees the worker's earlier calls of Put, and f may use the
+// Output. Each row that f receives counts as read, as after Get, and counts towards the size limit of Txn.Put. Absent
+// keys do not count as read, so a row that another writer adds causes no conflict.
 //
-// A Tick that deletes a listed row, or whose f puts the row that it gets, is a sweep. It reads only the rows that it gets or
-// puts, so other writers may change the rest meanwhile. If the pipeline changes the table and has several workers, Each in
-// Tick ends the call with ErrInvalidOptions, because it would list the rows of workers that have not caught up.
+// There is an exception for a Tick that deletes a listed row, or whose f puts the row that it receives. Then only the
+// rows that Tick passes to Get or Put count as read, so other writers may change the other rows meanwhile. If the
+// pipeline changes the table and has several workers, Each in Tick ends the call with ErrInvalidOptions, because it
+// would list the rows of workers that have not caught up.
 //
 // Each stops at the first error of f, and returns that. Its other errors are those of Get, with the same effect.
 func (o *Output) Each(table string, prefix []byte, f func(key, value []byte) error) error {

@@ -32,8 +32,8 @@ type Delivery struct {
 // acknowledged or deleted, or the queue was closed. Another worker may have the record, so drop it. Abortable.
 var ErrLockExpired = errors.New("oncelog: the lock of the record has expired")
 
-// Accept marks records as processed, so that they are never delivered to the group again. When it returns,
-// that has the strongest durability level of the store and its topics. All the records share one flush.
+// Accept marks records as processed, so that they are never delivered to the group again. When Accept returns, the
+// acknowledgement has the strongest durability level of the store and its topics. All the records share one flush.
 //
 // An error concerns only the records that it names: ErrLockExpired; ErrOutcomeUnknown, after which
 // the same call can be repeated; ErrInvalidOptions for a delivery that is not from this queue; ErrClosed;
@@ -49,9 +49,9 @@ func (q *Queue) Release(ctx context.Context, deliveries ...*Delivery) error {
 }
 
 // ReleaseAfter is Release, but the records are not delivered again until a delay has passed. They occupy no worker
-// meanwhile, and later records pass them. The end of the delay is stored as a time of the wall clock, so it also
-// holds after a restart or a change of leader. A delay of 0 or less is none. For one that lacks its unit, such as
-// 30, it returns ErrInvalidOptions.
+// meanwhile, and later records pass them. The end of the delay is stored as a time of the wall clock, so it also holds
+// after a restart or a change of leader. A delay of 0 or less releases the records at once. For a delay that obviously
+// lacks its unit, such as 30, ReleaseAfter returns ErrInvalidOptions.
 //
 // An abort releases the records of Txn.Accept at once, so call ReleaseAfter before the abort, or call Txn.Accept
 // only when the work has succeeded.
@@ -73,10 +73,11 @@ func (q *Queue) Renew(ctx context.Context, deliveries ...*Delivery) error {
 	return q.acknowledge(ctx, share.Renew, 0, deliveries)
 }
 
-// Accept accepts records of queues if the transaction commits, in the same flush as the records that it sends.
-// If it aborts, the records are released. Call Accept first in a transaction, so that an abort releases the
-// records without waiting for their lock timeout. The delivery does not count if the abort is part of a clean stop:
-// the context of Transact or Abort was cancelled, or the producer is closed. A deadline that has passed counts.
+// Accept accepts records of queues if the transaction commits, in the same flush as the records that it sends. If it
+// aborts, the records are released. Call Accept first in a transaction, so that an abort releases the records without
+// waiting for their lock timeout. The delivery does not count if the abort is part of a clean stop: the context of
+// Transact or Abort was cancelled, or the producer is closed. The delivery does count if the context's deadline has
+// passed.
 //
 // The locks keep running until Commit or Prepare, so renew them during long work. If one has expired by then,
 // these return an ErrAbortNeeded that wraps ErrLockExpired. Otherwise the locks last until the transaction

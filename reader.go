@@ -19,26 +19,25 @@ import (
 	"github.com/oncelog/oncelog/log"
 )
 
-// Reader returns the records of some partitions. Those of one partition are in the order of
-// their offsets. Control records are left out, and by default the records of ongoing and aborted
-// transactions.
+// Reader returns the records of some partitions. Those of one partition are in the order of their offsets. A Reader
+// skips control records. By default it also leaves out the records of ongoing and aborted transactions.
 //
-// A Reader is meant for one goroutine at a time. A read or seek that overlaps another one changes
-// nothing, and returns an error that names the concurrent use. A loop counts as a read except while
-// its body runs. The body, or another goroutine meanwhile, may call any method: each record goes to
-// one caller, and the record of the body stays intact. Next cannot protect its records as well; see
-// there. Position, Positions, Offsets, Lag and CaughtUp must not overlap a read or seek, which is not
-// checked. Another goroutine may call Close at any time to end a loop or a wait.
+// A Reader is meant for one goroutine at a time. A read or seek that overlaps another one changes nothing, and returns
+// an error that names the concurrent use. A range loop over the reader counts as a read, except while its body runs.
+// During that time, the body or another goroutine may call any method. Each record then still goes to one caller, and
+// the record that the body is using stays intact. The records of Next have less protection; see Next. Position,
+// Positions, Offsets, Lag and CaughtUp must not overlap a read or seek, which is not checked. Another goroutine may
+// call Close at any time to end a loop or a wait.
 //
 // Damaged or deleted data ends an iteration with an error (*CorruptionError,
 // ErrUnknownPartition), and so does an offset out of range (*OffsetError), unless
 // ReaderOptions.Reset says where to continue. The positions stay, and Seek can continue
 // elsewhere. After ErrTierUnavailable, read again later.
 //
-// If a topic is deleted and created again, a position in the old one counts as out of range, so that the
-// reader never skips the first records of the new one unnoticed. So does a position after records that the partition
-// has lost, as it can in Store.Reopen, even if new records have taken their offsets. A reader that resets then
-// continues at the first new record, like its group.
+// If a topic is deleted and created again, a position in the old one counts as out of range, so that the reader never
+// skips the first records of the new one unnoticed. A position also counts as out of range if the partition has lost
+// records before it, as can happen in Store.Reopen, even if new records have taken their offsets. In both cases, a
+// reader that resets continues at the first new record, as its group does.
 type Reader struct {
 	store   *Store
 	options ReaderOptions
@@ -111,42 +110,43 @@ func (s partitionShare) topics(first string) []string {
 
 func (s partitionShare) has(index int32) bool { return s.of == 0 || int(index)%s.of == s.nth }
 
-// ReaderOptions of NewReader. Either Topic or Partitions must be set.
+// ReaderOptions configures NewReader. Either Topic or Partitions must be set.
 type ReaderOptions struct {
-	// Topic makes the reader read all partitions of a topic. That includes those that are added later, which it reads from
-	// their first record or the committed offset of Group. If the topic is created again, the reader continues with the
-	// partitions of the new one. Position and Offsets have a new partition after the next read.
+	// Topic makes the reader read all partitions of a topic. That includes those that are added later, which it reads
+	// from their first record or the committed offset of Group. If the topic is created again, the reader continues
+	// with the partitions of the new one. Position and Offsets include a new partition after the next read.
 	//
-	// Partitions that were added while no reader of Group was running begin at their first record
-	// too. These are the ones after the last partition in which the group has a committed offset.
-	// The first commit for the reader's records also stores where it has begun in the partitions that had
-	// none, so Start applies to a group only once.
+	// Partitions that were added while no reader of Group was running begin at their first record too. These are the
+	// ones after the last partition in which the group has a committed offset. The first commit of the reader's offsets
+	// also stores its starting position in the partitions that had no committed offset, so Start applies to a group
+	// only once.
 	Topic string
-	// Partitions makes the reader read only these. If their topic gets more, it reports EventPartitionsUnread.
+	// Partitions makes the reader read only these partitions. If partitions are added to their topic, the reader
+	// reports EventPartitionsUnread.
 	Partitions []TopicPartition
 	// Isolation is ReadCommitted by default, which shows a transaction completely or not at all.
 	Isolation Isolation
 	// Start is where the reader begins. The zero value is the first record.
 	Start Start
-	// Group makes the reader begin at the last committed offsets of the group, and at Start in
-	// partitions without one. If an ongoing transaction commits offsets there, NewReader
-	// returns ErrUnstable, and names its transactional id. Create the transactional producer first,
-	// which ends the transaction of its predecessor, or does so in Resolve if it has TwoPhase.
+	// Group makes the reader begin at the last committed offsets of the group, and at Start in partitions without one.
+	// If an ongoing transaction commits offsets there, NewReader returns ErrUnstable, and names its transactional id.
+	// To avoid that error, create the transactional producer before the reader. NewProducer ends the transaction of the
+	// previous producer with that id. With TwoPhase, call Resolve too.
 	//
-	// Readers of one group do not divide its partitions among them, as Kafka's consumers do:
-	// each reads all partitions that it was given. Give them different Partitions.
+	// Unlike Kafka's consumers, the readers of one group do not divide the partitions among them. Each reads all
+	// partitions that it was given. Give them different Partitions.
 	Group string
 	// Reset is where the reader continues in a partition that does not have the required
 	// offset. By default, the reader returns an error instead of skipping deleted records.
 	Reset Reset
 	// BytesMax limits how much is read at once, over all partitions. The reader keeps that memory until you have taken
-	// its records. It begins with 64 KiB, or one batch if that is larger, and reads more while you keep up.
-	// 0: 1 MiB, or 32 KiB for each partition if that is more, but at most 50 MiB.
+	// its records. It begins with 64 KiB, or one batch if that is larger, and reads more while you keep up. The default
+	// is 1 MiB, or 32 KiB for each partition if that is more, but at most 50 MiB.
 	BytesMax int
 	// ReuseRecords makes Poll use the memory of its earlier results again, so that it allocates nothing. Its records
 	// are then valid only until the next Poll, and the reader keeps the memory of eight results. Set it if you finish
-	// with the records before you poll again. Send copies a message, so a pipeline can. The reader gives large
-	// memory back after eight much smaller results, or when it has waited for a second.
+	// with the records before you poll again. That is the case if you only pass them to Send, which copies its message.
+	// The reader gives large memory back after eight much smaller results, or when it has waited for a second.
 	ReuseRecords bool
 }
 
@@ -161,8 +161,8 @@ func (o *ReaderOptions) validate() error {
 }
 
 // Record is a record of a partition. Those of Reader.Poll, Store.ReadTopic and a pipeline belong to the caller, unless
-// ReuseRecords is set. Small ones share their memory with their neighbours, so Clone those of which you keep only a few
-// for a long time.
+// ReuseRecords is set. Small records share blocks of memory, so one record that you keep holds a whole block. Use Clone
+// if you keep only a few records for a long time.
 //
 // The other methods of a Reader lend their record: with its key, value and headers, it is valid only
 // until the reader reads again, seeks or is closed. Clone copies it.
@@ -276,10 +276,10 @@ func (r *Reader) join(more int) {
 // reader reads again, seeks or is closed. Use Record.Clone or Poll to keep records. Next, Poll and
 // Follow read only the partitions that have changed.
 //
-// Goroutines that share a reader must use Poll without ReuseRecords, because Next cannot know when its caller has finished
-// with a record. It only limits the harm of that mistake. A record stays intact until Next has returned
-// 8 more, or until a seek if it is not the newest. Once a call has been refused for concurrent use,
-// Next returns copies. Beyond these limits, a record that is still in use is overwritten without an
+// Goroutines that share a reader must use Poll without ReuseRecords, because Next cannot know when its caller has
+// finished with a record. Next only limits the harm if you share a reader by mistake. A record stays intact until Next
+// has returned 8 more records. A seek ends that protection for all records but the newest. Once a call has been refused
+// for concurrent use, Next returns copies. Beyond these limits, a record that is still in use is overwritten without an
 // error, possibly with bytes of another topic.
 //
 // If the store is open read-only, Next, Poll and Follow open the directory again while they
@@ -313,8 +313,9 @@ func (r *Reader) Next(ctx context.Context) (*Record, error) {
 // Poll returns the next records, at least one and at most limit. It waits only if there is
 // none, and may return fewer than are available. A limit below 1 counts as 1.
 //
-// To poll without a wait, pass a new context with a timeout of 0. The first call that gets a deadline returns the
-// records that are there, even if that has passed. Later calls fetch nothing after it, so a loop under one deadline ends.
+// To poll without a wait, pass a new context with a timeout of 0. The first call with a given deadline returns the
+// available records even if that deadline has passed. Later calls with the same deadline fetch no more records once it
+// has passed, so a loop that polls with one context ends.
 //
 // The records are copies that belong to the caller, and stay valid. Small keys and values share blocks of at most
 // 4 KiB, so use Record.Clone if you keep only a few of them for a long time.
@@ -408,8 +409,8 @@ func (r *Reader) Follow(ctx context.Context) iter.Seq2[*Record, error] {
 // from the reader, and only on the goroutine of each; Clone copies it. If its file is cut or the disk
 // fails meanwhile, each is ended as by a panic, and Scan returns ErrFault.
 //
-// Errors: the same as Records, ErrFault, and the first error of each. The reader then continues at
-// the record for which each has not succeeded, as it does after a panic of each.
+// Errors: the same as Records, ErrFault, and the first error of each. After an error or a panic of the function each,
+// the next read starts at the record for which the function failed.
 func (r *Reader) Scan(ctx context.Context, each func(*Record) error) error {
 	l, err := r.beginLoop()
 	if err != nil {

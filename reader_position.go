@@ -52,8 +52,9 @@ func AtTime(t time.Time) Start { return Start{startTime, t.UnixMilli()} }
 type Reset uint8
 
 const (
-	// ResetDefault is ResetNone, so that a reader skips no record unnoticed. A reader with a Group also follows that group:
-	// to the start of a topic that was created again, and back to where a partition has lost its end.
+	// ResetDefault is ResetNone, so that a reader skips no record unnoticed. A reader with a Group still resets in two
+	// cases, as its group does. It moves to the start of a topic that was deleted and created again. If a partition has
+	// lost its newest records, it moves back to where the loss began.
 	ResetDefault  Reset = iota
 	ResetEarliest       // at the first record
 	ResetLatest         // after the last record that the isolation level shows

@@ -25,15 +25,15 @@ import (
 	"github.com/oncelog/oncelog/txn"
 )
 
-// RepairOptions of Repair. The zero value only shows what a repair would do.
+// RepairOptions configures Repair. The zero value only shows what a repair would do.
 type RepairOptions struct {
 	Apply    bool                                 // repair; otherwise nothing changes
 	FS       FS                                   // nil: the machine's
 	Progress func(tp TopicPartition, bytes int64) // called with the number of bytes of a partition read since the last call; nil: it is not called
 	// Bucket is TierOptions.Bucket of a store with tiered storage. Repair only reads it.
 	Bucket bucket.Bucket
-	// AcceptIncomplete continues with a Bucket that is empty or may be an old copy, which Repair otherwise
-	// refuses with ErrTierOwner. What it lacks counts as lost.
+	// AcceptIncomplete continues with a Bucket that is empty or may be an old copy, which Repair otherwise refuses with
+	// ErrTierOwner. Records that this bucket lacks then count as lost.
 	AcceptIncomplete bool
 }
 
@@ -72,14 +72,14 @@ type PartitionRepair = storage.PartitionRepair
 // records or their marker. Those that are still ongoing are aborted when the store is opened,
 // unless they are prepared: Producer.Resolve then refuses to commit them.
 //
-// No uploaded offset counts as lost. With o.Bucket, Repair downloads what the disk has lost, and rebuilds
-// a damaged table of segments from the objects. Without it, readers get those offsets from the bucket
-// later. The partition then works, but it is not sound until a repair with the bucket has downloaded them,
-// and its PartitionRepair.Err says so. If that is not certain to work, Repair changes nothing, and the error
-// asks for the bucket.
+// Records that were uploaded to the bucket do not count as lost. With o.Bucket, Repair downloads what the disk has
+// lost, and rebuilds a damaged table of segments from the objects. Without o.Bucket, readers get those offsets from the
+// bucket later. The partition then works, but it is not sound until a repair with the bucket has downloaded them, and
+// its PartitionRepair.Err says so. If that is not certain to work, Repair changes nothing, and the error asks for the
+// bucket.
 //
-// Repair takes no records from restore points. A step of the kind RepairLeave names the point that has lost
-// offsets, which stays in the bucket.
+// Repair takes no records from restore points. A step of the kind RepairLeave names the restore point that still
+// contains lost offsets. That restore point stays in the bucket.
 //
 // Repair may be interrupted at any time and called again. An undamaged directory does not
 // change.

@@ -32,31 +32,31 @@ import (
 //
 // A bucket that fails never stops appends or reads of local records. Metrics.Tier shows it.
 type TierOptions struct {
-	// Bucket belongs to this store and its copies, and to all nodes of a cluster alike. The first Open
-	// claims it. nil: there is no tiered storage, and records that only a bucket has cannot be read.
-	// A store that has had a bucket then warns, unless no topic is tiered and RestorePointInterval is negative.
+	// Bucket belongs to this store and its copies, and to all nodes of a cluster alike. The first Open claims it. If
+	// Bucket is nil, there is no tiered storage, and records that only a bucket has cannot be read. A store that has
+	// had a bucket then warns, unless no topic is tiered and RestorePointInterval is negative.
 	Bucket bucket.Bucket
 
 	Interval             time.Duration // of uploads and of the retention of tiered topics; 0: 30 s
 	UploadBytesPerSecond int64         // of segments and restore points together; 0: no limit
-	// DeleteDelay is how long an object stays after the store has stopped using it, and how often the
-	// store compares its segments with the listing of the bucket. A copy of the data directory that is
-	// started by mistake must be noticed within that time. 0: 24 h.
+	// DeleteDelay is how long an object stays after the store has stopped using it, and how often the store compares
+	// its segments with the listing of the bucket. A copy of the data directory that is started by mistake must be
+	// noticed within that time. The default is 24 hours.
 	DeleteDelay time.Duration
 	// AcceptIncomplete lets the store start with an empty bucket or an old copy of its own, which it
 	// otherwise refuses with ErrTierOwner. Set it for one start after the bucket was lost. The store uploads
 	// again what its disk has, and TierMetrics.MissingSegments counts the rest.
 	AcceptIncomplete bool
 
-	// CacheBytes is the memory for reads from the bucket, at least 8 MiB; 0: 128 MiB. Reading segments back before
-	// they leave the disk takes about half as much in addition, and at most 72 MiB.
+	// CacheBytes is the memory for reads from the bucket, at least 8 MiB. The default is 128 MiB. Reading segments back
+	// before they leave the disk takes about half as much in addition, and at most 72 MiB.
 	CacheBytes  int64
 	ReadTimeout time.Duration // how long a read waits for the bucket; 0: 30 s
 
 	RestorePointInterval  time.Duration // 0: 1 min; negative: none are written, and the newest stays
 	RestorePointRetention time.Duration // how long older restore points stay; 0: 24 h, or what a broker has set
-	// RestorePointBufferBytes is the memory for the records of a restore point on their way to the bucket, from
-	// 16 MiB to 80 MiB. With less, the uploads are smaller, and fewer run at once. 0: 80 MiB.
+	// RestorePointBufferBytes is the memory for the records of a restore point on their way to the bucket, from 16 MiB
+	// to 80 MiB. With less, the uploads are smaller, and fewer run at once. The default is 80 MiB.
 	RestorePointBufferBytes int64
 }
 
@@ -81,8 +81,8 @@ func (o *TierOptions) validate() error {
 	return nil
 }
 
-// ErrTierOwner: another store uses the prefix of the bucket, or it is not the prefix that has the
-// segments of this store, or an old copy of it. The text says which, and what to do.
+// ErrTierOwner: another store uses the prefix of the bucket, or the prefix does not have the segments of this store, or
+// the bucket is an old copy. The text says which, and what to do.
 var ErrTierOwner = manager.ErrOwner
 
 // ErrTierUnavailable: the records are only in the bucket, which has failed or has not answered within
@@ -438,20 +438,20 @@ type RestoreOptions struct {
 	Now func() time.Time // nil: time.Now
 }
 
-// Restore rebuilds a store from a restore point, in a directory that does not exist or is empty. It
-// returns that point. The result is a prefix of the original over all partitions, with its topics,
-// configurations, committed offsets and properties. Open it with the same Options.Tier.Bucket: its
-// tiered segments stay there. It may run while the original does, and it can found a cluster.
+// Restore rebuilds a store from a restore point, in a directory that does not exist or is empty. It returns that point.
+// The result is a prefix of the original over all partitions, with its topics, configurations, committed offsets and
+// properties. Open it with the same Options.Tier.Bucket: its tiered segments stay there. The restored store may run at
+// the same time as the original, and you can start a new cluster from it.
 //
 // Each transaction is complete in the restored store, or prepared, or aborted by the first Open.
 // Transactional producers of the original are fenced, and new producers get ids that the original
 // has not given out.
 //
-// The store is complete and durable when Restore returns nil. It is written as Store.Snapshot writes a
-// copy, so a part of it never opens. Restore needs only read access. If it may, it stores one small object,
-// which keeps the original from deleting the point during the call, and the tiered segments that the
-// restored store needs. Otherwise a long Restore beside a running original can fail with ErrNoRestorePoint.
-// docs/how-to/backup.md says how to remove a store that is no longer used.
+// The store is complete and durable when Restore returns nil. It is written as Store.Snapshot writes a copy, so an
+// incomplete store cannot be opened. Restore needs only read access to the bucket. If it has write access, it stores
+// one small object there. That object keeps the original from deleting the restore point during the call, and from
+// deleting the tiered segments that the restored store needs. Otherwise a long Restore beside a running original can
+// fail with ErrNoRestorePoint. docs/how-to/backup.md says how to remove a store that is no longer used.
 //
 // Errors: ErrNoRestorePoint, ErrRestorePointDamaged, ErrSeveralStores, ErrNewerFormat,
 // ErrSnapshotTarget, ErrNoSpace, those of RestorePoints and of the file system.
@@ -489,7 +489,7 @@ func Restore(ctx context.Context, b bucket.Bucket, dir string, o RestoreOptions)
 type RestorePointMetrics struct {
 	Enabled bool      // the store writes points: it has a bucket and an interval, and it leads
 	Newest  time.Time // of the newest point; zero: there is none, or it is not known yet
-	// Current is the last time at which the newest point had all that the store had. Unlike Newest it
+	// Current is the last time at which the newest restore point contained everything in the store. Unlike Newest it
 	// advances while the store is idle. It is zero until the first point after Open or an election.
 	Current       time.Time
 	Written       int64 // points since then
