@@ -14,13 +14,13 @@ import (
 
 // AddPartitions adds partitions to a producer's transaction, and begins the transaction if none is
 // ongoing. It serves producers that add partitions before they write to them, as in version 1 of
-// Kafka's transaction protocol. It does not wait until the addition is durable, because no later
-// write can be durable without it. A broker must call AwaitAdded before it responds to its client,
-// and must not let a client add the partitions of internal topics.
+// Kafka's transaction protocol. It does not wait until the addition is durable, because no later write can become
+// durable without the addition. A broker must call AwaitAdded before it responds to its client, and must not let a
+// client add the partitions of internal topics.
 //
 // If a partition does not exist or is elsewhere, none is added, and the error is an
 // *UnknownPartitionsError. If a partition is unavailable, the error is ErrUnavailable, which wraps the
-// partition's own error. The transaction log cannot be added, and gets ErrInvalidRequest. The other errors are
+// partition's own error. Adding a partition of the transaction log returns ErrInvalidRequest. The other errors are
 // ErrInvalidIDMapping, ErrProducerFenced, ErrConcurrent, ErrTooManyPartitions and ErrClosed.
 func (c *Coordinator) AddPartitions(ctx context.Context, id string, p batch.Producer, partitions []log.TopicPartition) error {
 	return c.add(ctx, id, p, partitions, version1)
@@ -41,8 +41,9 @@ const (
 // Enlist for a transaction's first batch in each partition. Without a store, call it between
 // [log.Log.Guard] and [log.Log.Append], if the guard is needed.
 //
-// Enlist also returns ErrInvalidRequest if the producer's last transaction has ended without EndOptions.TV2. Its
-// epoch has stayed the same then, so a log would take its new batches for retries. InitProducerID gives it a new one.
+// Enlist also returns ErrInvalidRequest if the producer's last transaction has ended without EndOptions.TV2. In that
+// case the producer's epoch has not changed, so a log would mistake its new batches for retries. Call InitProducerID
+// to get a new epoch.
 func (c *Coordinator) Enlist(ctx context.Context, id string, p batch.Producer, partitions []log.TopicPartition) error {
 	return c.add(ctx, id, p, partitions, version2Only)
 }
@@ -186,7 +187,7 @@ func (c *Coordinator) findAll(list *partitionList) error {
 }
 
 // Verify returns a *PartitionsError unless all partitions belong to the producer's ongoing
-// transaction. With AppendOptions.Verify, Store.Append calls it before it accepts a transaction's
+// transaction. If oncelog.AppendOptions.Verify is set, Store.Append calls Verify before it accepts a transaction's
 // first batch in a partition.
 //
 // The other errors are ErrInvalidIDMapping, ErrProducerFenced, ErrConcurrent, ErrUnavailable and

@@ -18,23 +18,26 @@
 // Open the logs with [log.Open], implement [Participants] for them, and call [Open]. With version 2 of Kafka's
 // transaction protocol, a producer then takes these steps:
 //
-//  1. [Coordinator.InitProducerID] with InitOptions.Wait returns its identity.
-//  2. It builds batches whose [batch.BuilderOptions] have that Producer, Transactional, and a BaseSequence. That is
-//     the number of records that it has sent to the partition under this identity, so it begins at 0.
+//  1. Call [Coordinator.InitProducerID] with InitOptions.Wait. It returns the producer's identity, which is a
+//     producer id and an epoch.
+//  2. Build the batches. In [batch.BuilderOptions], set Producer to that identity, and set Transactional. Set
+//     BaseSequence to the number of records already sent to the partition under this identity, which is 0 for the
+//     first batch.
 //  3. For each batch, call [log.Log.Guard] with tv2 set. If the guard is needed, call [Coordinator.Enlist] next.
 //     Then call [log.Log.Append] with the guard in its options.
-//  4. When all appends have returned, [Coordinator.End] with EndOptions.TV2 commits or aborts. It returns the
+//  4. When all appends have returned, call [Coordinator.End] with EndOptions.TV2 to commit or abort. It returns the
 //     identity for the next transaction, which begins at step 2.
 //
 // With version 1, the producer calls [Coordinator.AddPartitions] and [Coordinator.AwaitAdded] before it writes to a
 // partition. [Coordinator.Verify] replaces Enlist, tv2 and TV2 are false, and the identity stays the same.
 // If a transaction of version 2 ends without TV2, Enlist refuses the next one until step 1 is repeated.
 //
-// After an I/O error, open that log again and return the new one from Participants.Partition. The coordinator keeps
-// running. It writes lost markers again, and refuses the commit of a transaction that has lost records.
+// If a log fails with an I/O error, open it again and return the new log from Participants.Partition. The coordinator
+// keeps running. It writes lost markers again, and refuses the commit of a transaction that has lost records.
 //
-// A transaction that was ongoing when the process ended is still ongoing after Open, and holds back readers. Step 1
-// aborts it, and so does [Coordinator.Abort]. [Coordinator.List] finds such transactions.
+// A transaction that was ongoing when the process ended is still ongoing after Open, and readers with
+// log.ReadCommitted cannot read past it. [Coordinator.InitProducerID] aborts it, and so does [Coordinator.Abort].
+// [Coordinator.List] finds such transactions.
 //
 // Package log describes how to read only the committed records. To stop, close the coordinator before the logs.
 //
@@ -53,18 +56,18 @@
 // # Two-phase commit
 //
 // Prepare makes an ongoing transaction durable and removes its timeout. Its state stays Ongoing, as in
-// Kafka, and is not to be confused with PrepareCommit and PrepareAbort, which are decisions. From then on
-// the coordinator never ends the transaction by itself. Its producer does that with End, the next
-// producer with Resolve, or an operator with Force.
+// Kafka, and is not to be confused with PrepareCommit and PrepareAbort, which are decisions. The coordinator never
+// ends a prepared transaction by itself. Its producer can end it with End, the next producer with Resolve, and an
+// operator with Force.
 //
 // # State
 //
 // The coordinator holds no lock during I/O or while it waits. While a change of a
 // transactional id is being written, other requests for that id return ErrConcurrent.
 //
-// The transaction log is authoritative. Records are written only to the log from which
-// the state was read. After a write with an unknown outcome, and after the log was
-// reopened, the coordinator reads it again before the next decision.
+// The transaction log is authoritative. The coordinator writes records only to the same open log from which it has
+// read its state. After a write with an unknown outcome, and after the log was reopened, the coordinator reads the
+// transaction log again before it makes the next decision.
 //
 // The slices that a method returns belong to the caller, and stay valid.
 //

@@ -41,12 +41,13 @@ type EndOptions struct {
 // Once the decision is appended, the coordinator completes the transaction even if ctx ends. End
 // then returns ErrOutcomeUnknown.
 //
-// With TV2, the error for the commit of a transaction that was aborted is both ErrProducerFenced and ErrInvalidState.
+// With o.TV2, an attempt to commit a transaction that was already aborted returns an error that matches both
+// ErrProducerFenced and ErrInvalidState.
 //
-// End returns ErrDiverged if a prepared transaction has lost records, and ErrNotInTransaction for a
-// commit after WriteMarkers has aborted a part of the transaction, or a log that was opened again has
-// lost one. The other errors are ErrInvalidIDMapping, ErrProducerFenced, ErrInvalidState, ErrPrepared,
-// ErrConcurrent, ErrInvalidRequest, ErrUnavailable and ErrClosed.
+// End returns ErrDiverged if a prepared transaction has lost records. It refuses a commit with ErrNotInTransaction if
+// WriteMarkers has aborted a part of the transaction, or if a log that was opened again has lost a part of it. The
+// other errors are ErrInvalidIDMapping, ErrProducerFenced, ErrInvalidState, ErrPrepared, ErrConcurrent,
+// ErrInvalidRequest, ErrUnavailable and ErrClosed.
 func (c *Coordinator) End(ctx context.Context, id string, p batch.Producer, o EndOptions) (batch.Producer, error) {
 	h := c.resolve(id)
 	return h.End(ctx, p, o)

@@ -24,8 +24,8 @@ type Hanging struct {
 // them there. It returns only those whose last batch is older than age, because younger ones may just be
 // beginning. An age of 0 means Options.TimeoutMax plus five minutes.
 //
-// The transaction of an unknown producer is certainly hanging only if the whole transaction log is available.
-// Otherwise Hanging omits such transactions, and returns the others together with an error that wraps
+// If a part of the transaction log is unavailable, Hanging cannot know whether the transaction of an unknown producer
+// is hanging. It then omits such transactions, and returns the others together with an error that wraps
 // ErrUnavailable.
 func (c *Coordinator) Hanging(ctx context.Context, age time.Duration) ([]Hanging, error) {
 	if age == 0 {
@@ -90,9 +90,10 @@ func (t *Transaction) ends(tp log.TopicPartition) bool {
 // EndHanging aborts a transaction that Hanging has returned. It appends a marker with the epoch that the
 // producer has in that partition, and returns when the marker is as durable as the partition requires.
 //
-// It returns ErrInvalidState if the transaction is no longer ongoing, or if a transactional id will end it. It
-// returns ErrUnavailable if the transaction may belong to an id that is unavailable. The other
-// errors are those of Participants.Partition and log.Log.AppendMarker, log.ErrReadOnly and ErrClosed.
+// It returns ErrInvalidState if the transaction is no longer ongoing, or if it belongs to a transactional id through
+// which the coordinator will end it. It returns ErrUnavailable if the transaction may belong to an id that is
+// unavailable. The other errors are those of Participants.Partition and log.Log.AppendMarker, log.ErrReadOnly and
+// ErrClosed.
 func (c *Coordinator) EndHanging(ctx context.Context, h Hanging) error {
 	if err := c.writable(); err != nil {
 		return err

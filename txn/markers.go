@@ -18,17 +18,18 @@ type MarkerRequest struct {
 }
 
 // WriteMarkers writes markers without a decision in the transaction log. It serves Kafka's WriteTxnMarkers
-// request, which operators use to end a hanging transaction, and coordinators in other processes. It appends
-// all markers first, and then waits until they are visible.
+// request, which is sent by coordinators in other processes, and by operators who end a hanging transaction. It
+// appends all markers first, and then waits until they are visible.
 //
-// If a marker aborts records of a transaction that this coordinator has ongoing, End and Prepare refuse to commit
-// the rest, also after a restart. Prefer Abort for such a transaction, because it ends all partitions at once.
+// If a marker aborts records of one of this coordinator's ongoing transactions, End and Prepare refuse to commit the
+// rest of that transaction, even after a restart. Prefer Abort for such a transaction, because it ends all partitions
+// at once.
 //
 // The result has one element for each partition of each request, which is nil or one of these errors:
 //   - ErrPartitionGone if the partition does not exist.
 //   - ErrPrepared if the transaction is prepared. Use Force instead.
-//   - ErrInvalidState if the marker contradicts a decision of this coordinator, or would commit only a part of
-//     a transaction that it has ongoing.
+//   - ErrInvalidState if the marker contradicts a decision of this coordinator, or would commit only a part of one of
+//     its ongoing transactions.
 //   - ErrUnavailable if the abort of such a transaction cannot be recorded in the transaction log.
 //   - log.ErrFenced if the marker's producer epoch is out of date, and log.ErrCoordinatorFenced if its
 //     coordinator epoch is.

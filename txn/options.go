@@ -18,21 +18,21 @@ type Options struct {
 	//lint:ignore U1000 owner.Inside uses it.
 	optionsAccess
 
-	// TimeoutMax is the longest transaction timeout that a producer may request. The default is 15 minutes. The
-	// limit is 2³¹−1 ms, and a producer that requests it has no timeout.
+	// TimeoutMax is the longest transaction timeout that a producer may request. The default is 15 minutes.
+	// TimeoutMax is capped at 2³¹−1 ms, and a producer that requests this value has no timeout.
 	TimeoutMax time.Duration
-	// Expiration is the time after which an unused transactional id is removed. The default is 7 days. A store keeps
-	// the id of an open oncelog.Producer.
+	// Expiration is the time after which an unused transactional id is removed. The default is 7 days. A store never
+	// removes the id of an open oncelog.Producer.
 	Expiration time.Duration
-	// AbortInterval is the time after which the coordinator tries again if it could not abort a transaction
-	// that has timed out. The default is 10 s.
+	// AbortInterval is how long the coordinator waits before it retries a failed abort of a transaction that has
+	// timed out. The default is 10 s.
 	AbortInterval time.Duration
 	// ExpiryBatch is the number of unused ids that are removed at a time. The default is 1,000.
 	ExpiryBatch int
 	// StateRecords is the smallest number of records that pruning leaves in a partition of the transaction log.
 	// A partition is pruned when it has more than twice this many records, and more than eight records for each
-	// id. It is also pruned when it has more than 32 MiB, and eight times the size of its current records. The
-	// default is 30,000.
+	// id. It is also pruned when it has more than 32 MiB, and more than eight times the size of its current records.
+	// The default is 30,000.
 	StateRecords int
 	// TV1 makes the coordinator fence an ongoing transaction as Kafka does with transaction.version 1, so that
 	// its client cannot continue. It does not affect which protocol version producers use.
@@ -43,11 +43,12 @@ type Options struct {
 	ReadOnly bool
 	// Torn reports whether a partition may have lost records that were only in the page cache when the power
 	// failed. Open aborts the ongoing transactions in such partitions. If the partition belongs to the
-	// transaction log, its ids get new producer ids, which fences their producers. By default, Torn reports every
-	// log with log.DurabilityOS. Set it if you know more, for example that the machine has kept running.
+	// transaction log, its ids get new producer ids, which fences their producers. By default, every log with
+	// log.DurabilityOS is assumed to have lost records. Set Torn if you know more, for example that the machine has
+	// kept running.
 	Torn func(log.TopicPartition) bool
-	// Whole is called by Open when those aborts and new producer ids are durable, unless it is nil. Torn need
-	// not report the same partitions at the next Open.
+	// Whole, if it is not nil, is called by Open once the aborts and new producer ids that Torn has caused are
+	// durable. After that call, Torn need not report the same partitions at the next Open.
 	Whole func()
 
 	// Now returns the current time. The default is time.Now.
@@ -131,9 +132,9 @@ func (o Options) withDefaults(p Participants) Options {
 //
 // All partitions of a transaction are logs in this process, and a log must belong to one coordinator only.
 //
-// The transaction log is the topic __transaction_state, with partitions from 0 on. One is enough. Open each with
-// log.Open and the zero log.Config. The coordinator prunes them itself. Only AddOffsets and OffsetsPartition need
-// __consumer_offsets, so other programs can leave it out.
+// The transaction log is the topic __transaction_state, whose partitions are numbered from 0. One partition is
+// enough. Open each partition with log.Open and the zero log.Config, because the coordinator removes old records
+// itself. Only AddOffsets and OffsetsPartition need __consumer_offsets, so other programs can leave it out.
 type Participants interface {
 	// Partition returns the open log of a partition. It returns ErrPartitionGone if the topic was deleted or
 	// never created, and ErrPartitionElsewhere if the partition exists but is not here. The coordinator treats
@@ -148,11 +149,12 @@ type Participants interface {
 	// __consumer_offsets. The counts must be at least 1, and must not change, even across restarts.
 	StatePartitions() int
 	OffsetsPartitions() int
-	// Barrier orders writes across a crash. A record that is appended after the call, to the transaction log or
-	// to a partition in next, must not survive a crash without the records that were appended to the partitions
-	// in set before the call. If one journal orders all these partitions, Barrier can return at once. With logs
-	// from log.Open, call Sync on the logs of set side by side, and skip the partitions that are gone. Barrier
-	// must not keep the slices.
+	// Barrier ensures that earlier writes become durable no later than the writes that follow. The earlier writes are
+	// the records that were appended to the partitions in set before the call. The following writes are the records
+	// that are appended after the call to the transaction log or to a partition in next. If any of the following
+	// writes survives a crash, all the earlier writes must survive too. If one journal orders all these partitions,
+	// Barrier can return at once. With logs from log.Open, call Sync concurrently on the logs of set, and skip the
+	// partitions that are gone. Barrier must not keep the slices.
 	Barrier(ctx context.Context, set, next []log.TopicPartition) error
 	// ReserveIDs durably reserves n consecutive new producer ids, and returns the first. Ids are not negative,
 	// and must never be reserved twice, even after a crash.

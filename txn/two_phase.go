@@ -94,15 +94,16 @@ func (c *Coordinator) Prepare(ctx context.Context, id string, p batch.Producer, 
 }
 
 // Resolve ends the transaction that a producer has taken over with InitOptions.TwoPhase, and returns the
-// producer's next identity. stored is the last id that the database has committed, or "" if it has none.
+// producer's next identity. The argument stored is the last PreparedID that the database has committed, or "" if it
+// has committed none.
 //
 // If stored is the id of the prepared transaction, Resolve commits that transaction. If stored is the id of the
 // last committed transaction, or "", Resolve aborts the prepared transaction, if there is one. When it returns,
 // the outcome is durable and visible. The call can be repeated.
 //
-// Resolve returns ErrDiverged, and changes nothing, for any other id, for "" after a commit by Force, and if
-// the transaction to commit has lost records. The other errors are ErrInvalidRequest, ErrInvalidIDMapping,
-// ErrProducerFenced, ErrUnavailable, ErrOutcomeUnknown and ErrClosed.
+// Resolve returns ErrDiverged, and changes nothing, if stored is any other id, if stored is "" although Force has
+// committed the transaction, or if the transaction to commit has lost records. The other errors are
+// ErrInvalidRequest, ErrInvalidIDMapping, ErrProducerFenced, ErrUnavailable, ErrOutcomeUnknown and ErrClosed.
 func (c *Coordinator) Resolve(ctx context.Context, id string, p batch.Producer, stored PreparedID) (batch.Producer, error) {
 	d, at, err := c.changeInTurn(ctx, id, func(s subject) (decision, error) { return decideResolve(s, p, stored, c.now()) })
 	if leader, ok := c.p.(confirmer); ok && errors.Is(err, ErrDiverged) {
@@ -117,8 +118,8 @@ func (c *Coordinator) Resolve(ctx context.Context, id string, p batch.Producer, 
 }
 
 // Force commits or aborts a prepared transaction, and fences its producer. It is meant for operators, when no
-// producer will resolve the transaction. If the database has the opposite outcome, the next Resolve returns
-// ErrDiverged.
+// producer will resolve the transaction. If the database that takes part in the two-phase commit has recorded the
+// opposite outcome, the next Resolve returns ErrDiverged.
 //
 // When Force returns, the outcome is durable. It is also visible, unless a partition is unavailable. If the
 // transaction already has this outcome, Force changes nothing.
