@@ -298,3 +298,11 @@ func TestGet_DeniedIsNotMissing(t *testing.T) {
 	_, _, err := b.Get(t.Context(), "a", 0, nil)
 	wantError(t, err, bucket.ErrDenied, "s3:GetObject")
 }
+
+func TestPut_KMSKeyDeniesAccess(t *testing.T) {
+	b := open(t, serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusForbidden)
+		fmt.Fprint(w, "<Error><Code>AccessDenied</Code><Message>not authorized to perform: kms:GenerateDataKey</Message></Error>")
+	})), "")
+	wantError(t, put(t.Context(), b, "a", nil), bucket.ErrDenied, "kms:Decrypt")
+}
