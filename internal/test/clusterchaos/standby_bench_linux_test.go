@@ -46,7 +46,7 @@ func BenchmarkStandby(b *testing.B) {
 	b.ReportMetric(median(slow), "rate-beside-slow")
 
 	b.ReportMetric(s.writeAndWeigh(), "MiB-resident-alone")
-	s.order(1, "topic delete load --yes")
+	s.order(1, "topic delete load")
 	s.order(1, "topic create load --partitions 1")
 	s.add(1, standby, "--standby")
 	s.awaitStandby(1)
