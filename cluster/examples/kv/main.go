@@ -28,7 +28,7 @@ func main() {
 
 func run(ctx context.Context, args []string) (err error) {
 	if len(args) != 6 || !slices.Contains(args[3:], args[2]) {
-		return errors.New("usage: kv DIR HTTP_ADDRESS OWN_PEER PEER0 PEER1 PEER2")
+		return errors.New("usage: kv DIR HTTP_ADDRESS OWN_PEER PEER0 PEER1 PEER2, where OWN_PEER is one of the three peers")
 	}
 	node, err := cluster.Open(args[0], cluster.Options{Node: int32(slices.Index(args[3:], args[2])),
 		Peers: map[int32]string{0: args[3], 1: args[4], 2: args[5]}, URL: "http://" + args[1]})
