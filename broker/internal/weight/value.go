@@ -17,8 +17,8 @@ func referred(v reflect.Value) (bytes int) {
 			return int(v.Type().Elem().Size()) + referred(v.Elem())
 		}
 	case reflect.Struct:
-		for _, field := range v.Fields() {
-			bytes += referred(field)
+		for i := range v.NumField() { // The iterator Fields would allocate for each field.
+			bytes += referred(v.Field(i))
 		}
 	case reflect.Slice:
 		element := v.Type().Elem()
