@@ -418,6 +418,9 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 	"Log.Recover":          func(ctx context.Context, b *hungBed) { _, _ = owner.Inside(b.log).Recover(ctx) },
 	"Log.Retain":           func(ctx context.Context, b *hungBed) { _, _ = b.log.Retain(ctx) },
 	"Log.Sync":             func(ctx context.Context, b *hungBed) { _ = b.log.Sync(ctx) },
+	"Log.Scan": func(ctx context.Context, b *hungBed) {
+		_, _ = b.log.Scan(ctx, 0, func(*batch.Record) error { return nil })
+	},
 	"Log.Truncate": func(ctx context.Context, b *hungBed) {
 		a, _ := b.log.Append(ctx, recordsOf(batch.Plain, "x"), log.AppendOptions{NoWait: true})
 		_ = b.log.Truncate(ctx, a.BaseOffset)
