@@ -182,7 +182,12 @@ func TestStandby_OneCopyBesideErasures(t *testing.T) {
 	play(t, func(w *world) {
 		s := runningSites(w, 3)
 		s.awayBeyondLog()
-		w.line.rate = 15_000
+		for i := range 240 {
+			s.writer.write(events[i%2], "", 25_000)
+		}
+		// The copy takes 48 s. The simulated line carries each piece whole, so it must do that in much less time than
+		// the voters keep deleted records. Otherwise the entries would wait behind the pieces until they are erased.
+		w.line.rate = 150_000
 		w.boot(s.far)
 		deleter := s.newProducer("deleter")
 		for end := w.now.Add(3 * time.Minute); !w.isInSync() && w.now.Before(end); w.sleep(time.Second) {
