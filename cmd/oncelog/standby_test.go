@@ -69,6 +69,7 @@ func TestStandby_Shown(t *testing.T) {
 	s.want(0, "", "cluster status --wait --timeout 2m --server HOST:19091")
 	s.want(0, "every write needs both nodes", "cluster add 2=HOST:19192 --server HOST:19091")
 	s.want(0, "standby", "cluster role 2 standby --server HOST:19091")
+	s.want(0, "removed", "cluster remove 2 --server HOST:19091")
 	s.want(0, "added", "cluster add 2=HOST:19192 --standby --server HOST:19091")
 	s.page(1, "metrics", `(?s)standby_lag_seconds\{node="2"\} \+Inf.*standby_ready\{node="2"\} 0`)
 	s.want(0, "the standby does not answer", "cluster status --wait --server HOST:19091")
