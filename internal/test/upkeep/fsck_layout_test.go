@@ -132,7 +132,8 @@ func (c *rowCase) run() {
 	if c.isGarbage && !mayBeTorn && isReported != (row.Damage != layout.Unchecked) {
 		c.Errorf("the row has the damage %d, and verify finds %+v", row.Damage, found)
 	}
-	if row.Keeper == layout.ByNode || (row.Keeper == layout.ByLog && row.Damage == layout.Fatal) {
+	isOfNode := row.Keeper == layout.ByNode || row.Name == layout.Failover // That file outlasts the detach in a failover.
+	if isOfNode || (row.Keeper == layout.ByLog && row.Damage == layout.Fatal) {
 		return
 	}
 	// Only harm to records or to a file whose damage is fatal may cost records, or need a repair.
