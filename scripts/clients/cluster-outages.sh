@@ -6,8 +6,8 @@ source "$here/lib/java.sh"
 source "$here/lib/confluent.sh"
 source "$here/lib/kafkajs.sh"
 source "$here/lib/cluster.sh"
-program=$(go_program outages github.com/twmb/franz-go@v1.22.6 github.com/IBM/sarama@v1.62.0)
-use_java 4.4.0
+program=$(go_program outages github.com/twmb/franz-go@v1.22.6 github.com/IBM/sarama@v1.63.0)
+use_java
 version "five libraries"
 [[ -z ${INSTALL:-} ]] || exit 0
 

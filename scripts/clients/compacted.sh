@@ -19,7 +19,7 @@ for release in "${kafka_python_versions[@]}"; do
 	once "kafka-python-library-$release" install_kafka_python "$release"
 done
 once kafkajs-2.2.4 npm install --no-audit --no-fund kafkajs@2.2.4
-program=$(go_program compacted github.com/twmb/franz-go@v1.22.6 github.com/twmb/franz-go/pkg/kadm@v1.20.1 github.com/segmentio/kafka-go@v0.4.51 github.com/IBM/sarama@v1.62.0)
+program=$(go_program compacted github.com/twmb/franz-go@v1.22.6 github.com/twmb/franz-go/pkg/kadm@v1.20.2 github.com/segmentio/kafka-go@v0.4.51 github.com/IBM/sarama@v1.63.0)
 confluent_go=$(go_program compacted-confluent github.com/confluentinc/confluent-kafka-go/v2@v2.16.1)
 use_java 3.9.1
 java_3=("${java[@]}")

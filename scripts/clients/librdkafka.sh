@@ -4,8 +4,8 @@
 # TESTS is a regular expression for names.
 source "$(dirname "$0")/lib/suite.sh"
 source "$here/lib/java.sh"
-package=@confluentinc/kafka-javascript@1.6.0
-sha256=d9d83f228353833957e38bd3af5ca9a423d363885839ba2d34f258d9cfed3263
+package=@confluentinc/kafka-javascript@1.11.1
+sha256=9cd471605c9704625581c3b71d56d0d2af20793ef0d51a9a79549b654332716b
 
 install_librdkafka() {
 	npm pack "$package"
@@ -24,7 +24,7 @@ source=$CACHE/librdkafka-${sha256:0:8}/package/deps/librdkafka
 version "librdkafka $(sed -n 's/^# librdkafka v//p' "$source/CHANGELOG.md" | head -1)"
 
 # tests SCENARIO: the tests that need a broker. Left out are those of authentication, for which the
-# broker needs other settings. This version has no share consumer; the suite "share" uses a newer one.
+# broker needs other settings. So are those of the share consumer, which the suite "share" tests.
 tests() {
 	awk -v scenario="$1" '
 		/^struct test tests\[\]/ { table = 1 }

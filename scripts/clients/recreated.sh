@@ -3,7 +3,7 @@
 # commit must not make the group skip the first records of the new topic.
 source "$(dirname "$0")/lib/suite.sh"
 source "$here/lib/java.sh"
-program=$(go_program recreated github.com/twmb/franz-go@v1.22.6 github.com/twmb/franz-go/pkg/kadm@v1.20.1)
+program=$(go_program recreated github.com/twmb/franz-go@v1.22.6 github.com/twmb/franz-go/pkg/kadm@v1.20.2)
 classpath=$(KAFKA_VERSION=4.4.0 "$kafka_run" --classpath)
 version "franz-go 1.22.6, Java 4.4.0"
 

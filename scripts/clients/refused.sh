@@ -6,7 +6,7 @@ need npm "Node.js"
 need python3 "Python 3.15 or newer"
 once kafka-python-library-3.0.13 python3 -m pip install --quiet --target . kafka-python==3.0.13 six
 once kafkajs-2.2.4 npm install --no-audit --no-fund kafkajs@2.2.4
-program=$(go_program refused github.com/twmb/franz-go@v1.22.6 github.com/segmentio/kafka-go@v0.4.51 github.com/IBM/sarama@v1.62.0)
+program=$(go_program refused github.com/twmb/franz-go@v1.22.6 github.com/segmentio/kafka-go@v0.4.51 github.com/IBM/sarama@v1.63.0)
 version "5 libraries"
 
 # client LIBRARY ROLE NAME: produces a record to the topic "events", or consumes one in the group NAME.

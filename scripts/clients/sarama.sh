@@ -2,12 +2,12 @@
 # The functional tests of sarama. They expect five brokers behind the proxies of toxiproxy, at fixed
 # ports. Left out are those that need docker: other clients in Java, stopped brokers.
 source "$(dirname "$0")/lib/suite.sh"
-sarama_version=1.62.0
+sarama_version=1.63.0
 
 install_sarama() {
 	printf 'module suite\n\ngo 1.27.0\n' >go.mod
 	printf 'package suite\n\nimport (\n\t_ "github.com/IBM/sarama"\n\t_ "github.com/Shopify/toxiproxy/v2"\n)\n' >suite.go
-	go get -t "github.com/IBM/sarama@v$sarama_version" github.com/Shopify/toxiproxy/v2@v2.12.0
+	go get -t "github.com/IBM/sarama@v$sarama_version" github.com/Shopify/toxiproxy/v2@v2.13.0
 	go get github.com/Shopify/toxiproxy/v2/cmd/server
 	go build -o toxiproxy github.com/Shopify/toxiproxy/v2/cmd/server
 	go test -tags functional -c -o sarama.test github.com/IBM/sarama

@@ -1,5 +1,5 @@
 # Installs confluent-kafka. python runs programs that use it.
-confluent_version=2.16.2
+confluent_version=2.17.0
 need python3 "Python 3.15 or newer"
 install_confluent() {
 	python3 -m venv python

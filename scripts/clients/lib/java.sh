@@ -18,7 +18,7 @@ kafka_home() {
 }
 
 # install_java builds the programs in java/, and fetches Kafka's tools.
-java_version=4.1.2
+java_version=4.4.0
 install_java() {
 	cp -r "$here/java/." .
 	mvn -q -B package -Dkafka.version="$java_version"
