@@ -27,6 +27,7 @@ func TestMain(m *testing.M) {
 // TestRun measures everything for a short time, without Kafka, which needs Java.
 func TestRun(t *testing.T) {
 	s := settings{dir: t.TempDir(), source: "../../..", without: []string{"kafka", "bare"}, rounds: 1, length: 50 * time.Millisecond, partitions: 3, rate: 200, records: 1000, progress: func(string) {}}
+	s.only = slices.DeleteFunc(workNames(works), func(name string) bool { return name == coldWork }) // It has its own test.
 	got, err := run(t.Context(), &s)
 	if err != nil {
 		t.Fatal(err)
@@ -120,6 +121,21 @@ func startedBroker(t *testing.T) *measurement {
 		t.Fatal(err)
 	}
 	return &measurement{settings: s, broker: all[0], topic: "measured"}
+}
+
+// The workload itself fails if the records do not come from the disk.
+func TestLeanCold_ReadsFromDisk(t *testing.T) {
+	sample.Slow(t)
+	m := startedBroker(t)
+	if _, err := bytesRead(m.dir); err != nil {
+		t.Skip(err)
+	}
+	if err := m.leanCold(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if len(m.figures) != 1 || m.figures[0].value <= 0 {
+		t.Errorf("got %v, want one rate", m.figures)
+	}
 }
 
 func TestStarts_LastHasWrittenPartitions(t *testing.T) {

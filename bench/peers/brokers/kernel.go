@@ -18,9 +18,30 @@ func sleepUntil(due time.Time) {
 	}
 }
 
-// bytesWritten returns how many bytes all programs have written to the block device of a directory
+// dropCache removes the clean pages of a file from the page cache.
+func dropCache(name string) error {
+	f, err := os.Open(name)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return os.NewSyscallError("fadvise", unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
+}
+
+// These fields of a block device's statistics count sectors.
+const (
+	sectorsRead    = 2
+	sectorsWritten = 6
+)
+
+// bytesRead returns how many bytes all programs have read from the block device of a directory
 // since the machine started.
-func bytesWritten(dir string) (int64, error) {
+func bytesRead(dir string) (int64, error) { return deviceBytes(dir, sectorsRead) }
+
+// bytesWritten returns the same for writes.
+func bytesWritten(dir string) (int64, error) { return deviceBytes(dir, sectorsWritten) }
+
+func deviceBytes(dir string, sectorsField int) (int64, error) {
 	var stat unix.Stat_t
 	if err := unix.Stat(dir, &stat); err != nil {
 		return 0, &os.PathError{Op: "stat", Path: dir, Err: err}
@@ -28,9 +49,9 @@ func bytesWritten(dir string) (int64, error) {
 	name := fmt.Sprintf("/sys/dev/block/%d:%d/stat", unix.Major(stat.Dev), unix.Minor(stat.Dev))
 	text, err := os.ReadFile(name)
 	if err != nil {
-		return 0, fmt.Errorf("writes to %s cannot be counted; choose a directory on ext4 or XFS: %w", dir, err)
+		return 0, fmt.Errorf("the disk traffic of %s cannot be counted; choose a directory on ext4 or XFS: %w", dir, err)
 	}
-	const sectorsField, sectorBytes = 6, 512
+	const sectorBytes = 512
 	fields := strings.Fields(string(text))
 	if len(fields) <= sectorsField {
 		return 0, fmt.Errorf("%s has only %d fields", name, len(fields))

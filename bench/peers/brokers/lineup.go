@@ -60,7 +60,7 @@ func (s *settings) lineup(program string) []*broker {
 			&broker{name: "bare", title: "bare fsync", role: rival, flushes: true, writeOnly: true, only: bareClusterWorks, command: serveSelf(bareFsyncArgument)})
 	} else {
 		all = append(all,
-			&broker{name: "kfake", title: "kfake", role: rival, forgets: true, except: []string{tlsWork, javaWork}, command: serveSelf(kfakeArgument)},
+			&broker{name: "kfake", title: "kfake", role: rival, forgets: true, except: []string{tlsWork, coldWork, javaWork}, command: serveSelf(kfakeArgument)},
 			&broker{name: "bare", title: "bare fsync", role: rival, flushes: true, writeOnly: true, only: bareWorks, command: serveSelf(bareFsyncArgument)},
 			&broker{name: "bare", title: "bare cache", role: rival, only: bareCacheWorks, command: serveSelf(bareCacheArgument)},
 			&broker{name: "bare", title: "bare ring", role: rival, flushes: true, writeOnly: true, only: bareRingWorks, command: serveSelf(bareRingArgument)})

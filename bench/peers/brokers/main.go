@@ -65,9 +65,12 @@ The bare servers run only some workloads:
 Workloads that begin with "lean" use a minimal client, which sends prebuilt
 batches and discards what it fetches. For example, lean-1m measures one client
 with batches of 1 MB, and a consumer that arrives after it. The other workloads
-use franz-go, except for java-defaults. These three send JSON events of 1 KiB
+use franz-go, except for java-defaults. These four send JSON events of 1 KiB
 to a single node:
 
+  lean-cold       measures one minimal consumer of records that were removed
+                  from the page cache. Each round of oncelog first waits up to
+                  30 s for a checkpoint.
   lean-tls        measures one minimal consumer over TLS, with a self-signed
                   certificate that is made for the run.
   franz-defaults  produces and then consumes with the defaults of franz-go, and

@@ -42,6 +42,7 @@ var works = []work{
 	{"lean-zstd", false, func(m *measurement, ctx context.Context) error { return m.leanCompressed(ctx, batch.CodecZstd) }},
 	{"lean-small", false, (*measurement).leanSmall},
 	{tlsWork, false, (*measurement).leanTLS},
+	{coldWork, false, (*measurement).leanCold},
 	{"latency", false, (*measurement).latency},
 	{"workload-steady", false, (*measurement).steady},
 	{"workload-backlog", false, (*measurement).catchUp},
