@@ -2,6 +2,7 @@ package stalls
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -140,6 +141,35 @@ func BenchmarkManyPartitions(b *testing.B) {
 	})
 }
 
+// BenchmarkBulk reports the latency of a single writer's small appends, before and while other writers append batches
+// of 256 KiB to another topic as fast as they can. It also reports the rate of those writers with and without the small
+// appends.
+func BenchmarkBulk(b *testing.B) {
+	for _, bulkWriters := range []int{1, writers} {
+		b.Run(fmt.Sprint("writers=", bulkWriters), func(b *testing.B) {
+			const phaseTime = time.Second
+			const quietTime = 4 * time.Second // The store finishes its writes, and forgets earlier small appends.
+			var alone, beside []time.Duration
+			var bytesAlone, bytesBeside int64
+			for b.Loop() {
+				l := newLoad(b, 1)
+				must(b, l.store.CreateTopic(b.Context(), "bulk", oncelog.TopicConfig{Partitions: fewPartitions}))
+				time.Sleep(quietTime)
+				bytesAlone += l.inBulk(bulkWriters, func() { time.Sleep(phaseTime) })
+				time.Sleep(quietTime)
+				alone = append(alone, l.oneByOne(phaseTime)...)
+				bytesBeside += l.inBulk(bulkWriters, func() { beside = append(beside, l.oneByOne(phaseTime)...) })
+				l.close()
+			}
+			reportLatencies(b, "alone", alone)
+			reportLatencies(b, "beside", beside)
+			seconds := phaseTime.Seconds() * float64(b.N)
+			b.ReportMetric(float64(bytesAlone)/1e6/seconds, "bulk-alone-MB/s")
+			b.ReportMetric(float64(bytesBeside)/1e6/seconds, "bulk-beside-MB/s")
+		})
+	}
+}
+
 // load spreads its appends evenly over the partitions of one topic, in a store on the disk.
 type load struct {
 	b          *testing.B
@@ -200,6 +230,40 @@ func (l *load) atFullLoad(d time.Duration) int64 {
 	}
 	group.Wait()
 	return appends.Load()
+}
+
+// inBulk lets some writers append large batches until beside returns, and returns how many bytes they have appended.
+func (l *load) inBulk(bulkWriters int, beside func()) int64 {
+	large := batchOf(l.b, 256<<10)
+	var appended atomic.Int64
+	var isOver atomic.Bool
+	var group sync.WaitGroup
+	defer group.Wait()
+	defer isOver.Store(true)
+	for w := range bulkWriters {
+		group.Go(func() {
+			tp := oncelog.TopicPartition{Topic: "bulk", Index: int32(w % fewPartitions)}
+			for !isOver.Load() {
+				if _, err := l.store.Append(context.Background(), tp, large, oncelog.AppendOptions{}); err != nil {
+					l.b.Error(err)
+					return
+				}
+				appended.Add(int64(len(large)))
+			}
+		})
+	}
+	beside()
+	return appended.Load()
+}
+
+// oneByOne appends for some time, with a pause of a millisecond after each append, and returns the latencies.
+func (l *load) oneByOne(d time.Duration) (times []time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(time.Millisecond) {
+		began := time.Now()
+		l.append(0)
+		times = append(times, time.Since(began))
+	}
+	return times
 }
 
 // atFixedRate appends until beside returns. It returns the latency of each append from the time at which it was due,
