@@ -8,7 +8,7 @@ import (
 
 // source is the latest release, with "+dev" if the source has changed since. It is a constant because Go
 // knows a version only if it builds from a tag. A test compares it with the changelog.
-const source = "v0.12.0+dev"
+const source = "v0.13.0"
 
 const module = "github.com/oncelog/oncelog"
 
