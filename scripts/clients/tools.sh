@@ -18,7 +18,7 @@ fails "topics: create again" 'exists' "${topics[@]}" --create --topic in
 tool "topics: alter" '' "${topics[@]}" --alter --topic out --partitions 2
 tool "topics: list" '^out$' "${topics[@]}" --list
 tool "topics: describe" 'PartitionCount: 2.*segment.bytes=1048576' "${topics[@]}" --describe --topic out
-config=(kafka.admin.ConfigCommand "${server[@]}")
+config=(org.apache.kafka.tools.ConfigCommand "${server[@]}")
 tool "configs: alter" 'Completed updating' "${config[@]}" --alter --entity-type topics --entity-name out --add-config max.message.bytes=2000000
 tool "configs: describe" 'max.message.bytes=2000000.*synonyms=\{DYNAMIC_TOPIC_CONFIG' "${config[@]}" --describe --entity-type topics --entity-name out
 tool "configs: delete" 'Completed updating' "${config[@]}" --alter --entity-type topics --entity-name out --delete-config max.message.bytes
