@@ -22,7 +22,7 @@ func TestPlanted_Invariants(t *testing.T) {
 		{plant.StableEarly, "the unstable transaction", "(*Frontiers).Publish"},
 		{plant.WatermarkEarly, "visible before it is durable", "(*Frontiers).Publish"},
 		{plant.PointAhead, "the recovery point rises", "(*Log).checkpoint"},
-		{plant.TicketIgnored, "overtakes entry", "(*Journal).markDurable"},
+		{plant.TicketIgnored, "done moves from", "(*queue).advanceLocked"}, // The runs of that history overlap.
 	} {
 		t.Run(string(c.bug), func(t *testing.T) {
 			defer plant.Set(plant.None)
@@ -38,6 +38,13 @@ func TestPlanted_Invariants(t *testing.T) {
 				effect.Seed, len(cause.Trace), len(effect.Trace), effect.What)
 		})
 	}
+}
+
+// TestPlanted_InvariantsOfSingleRuns shows that the order of the entries is also asserted if the runs do not overlap.
+func TestPlanted_InvariantsOfSingleRuns(t *testing.T) {
+	defer plant.Set(plant.None)
+	plant.SetChecked(plant.TicketIgnored)
+	wantBroken(t, firstViolation(t, plant.TicketIgnored), "overtakes entry", "(*Journal).markDurable")
 }
 
 // TestPlanted_MissingLock shows that a history finds a missing lock, although it has no second goroutine.
