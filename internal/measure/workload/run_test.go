@@ -100,7 +100,7 @@ func TestRun_EachGroupGetsEachRecord(t *testing.T) {
 func TestRun_Backlog(t *testing.T) {
 	eachTarget(t, func(t *testing.T, target Target) {
 		s := small()
-		s.Rate, s.Backlog, s.Groups, s.LiveGroups = 20_000, 3000*100, 2, 1
+		s.Backlog, s.Groups, s.LiveGroups = 3000*100, 2, 1
 		r := runOne(t, target, s)
 		if most := max(r.Filling.BacklogMax, r.Drain.BacklogMax); most < 2900 || r.CatchUp <= 0 || r.Filling.Acked.Records < 2900 {
 			t.Errorf("the backlog had %d of %d records, and was drained in %v", most, r.Filling.Acked.Records, r.CatchUp)
