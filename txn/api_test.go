@@ -97,7 +97,7 @@ func TestAdd_TransactionLog(t *testing.T) {
 }
 
 func TestExample_SellsTwice(t *testing.T) {
-	b := openBroker(t.Context(), oncelog.NewMemFS(), orders, invoices)
+	b := openBroker(t.Context(), oncelog.NewMemFS())
 	defer b.close(t.Context())
 	p := must(b.coordinator.InitProducerID(t.Context(), "shop", txn.InitOptions{}))
 	sell(t.Context(), b, p, "apples")
@@ -118,7 +118,7 @@ func TestSingleLogs_WaitsDoNotGrowWithTheLogs(t *testing.T) {
 			for index := range logs {
 				partitions = append(partitions, log.TopicPartition{Topic: "orders", Index: index})
 			}
-			b := openBroker(ctx, disk, partitions...)
+			b := openBrokerWith(ctx, disk, partitions)
 			defer b.close(ctx)
 			producer := must(b.coordinator.InitProducerID(ctx, "shop", txn.InitOptions{}))
 			transact := func() {

@@ -26,7 +26,7 @@ var (
 func ExampleOpen() {
 	ctx := context.Background()
 	disk := oncelog.NewMemFS()
-	b := openBroker(ctx, disk, orders, invoices)
+	b := openBroker(ctx, disk)
 
 	// With TV2, each transaction has a new epoch, so the producer continues with the result of End.
 	producer := must(b.coordinator.InitProducerID(ctx, "shop", txn.InitOptions{}))
@@ -39,7 +39,7 @@ func ExampleOpen() {
 	// The power fails. The copy of the disk has only what was synced.
 	afterCrash := disk.CrashClone(oncelog.CrashOptions{})
 	b.close(ctx)
-	b = openBroker(ctx, afterCrash, orders, invoices)
+	b = openBroker(ctx, afterCrash)
 	defer b.close(ctx)
 	fmt.Println("ongoing after the crash:", b.coordinator.Metrics().Ongoing)
 
@@ -92,8 +92,13 @@ type broker struct {
 	sold        map[batch.Producer]int32 // Only sell uses this count, which a real client keeps itself.
 }
 
-// openBroker opens all logs first, because the coordinator recovers their transactions.
-func openBroker(ctx context.Context, disk oncelog.FS, partitions ...log.TopicPartition) *broker {
+// openBroker opens the shop's broker, which has the orders and the invoices.
+func openBroker(ctx context.Context, disk oncelog.FS) *broker {
+	return openBrokerWith(ctx, disk, []log.TopicPartition{orders, invoices})
+}
+
+// openBrokerWith opens all logs first, because the coordinator recovers their transactions.
+func openBrokerWith(ctx context.Context, disk oncelog.FS, partitions []log.TopicPartition) *broker {
 	b := &broker{partitions: partitions, logs: map[log.TopicPartition]*log.Log{}, sold: map[batch.Producer]int32{}}
 	for _, tp := range append(partitions, state) {
 		b.logs[tp] = must(log.Open(tp.String(), log.Options{FS: disk}))
