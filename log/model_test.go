@@ -291,7 +291,7 @@ var scenarios = []scenario{
 		return m.maintain()
 	}},
 	{name: "roll twice unsealed", config: small, before: grown(4), run: func(m *machine) error { return m.appendMany(22) }},
-	{name: "roll at level os", config: withOS(small), before: grown(20), run: func(m *machine) error {
+	{name: "roll with os durability", config: withOS(small), before: grown(20), run: func(m *machine) error {
 		if err := m.appendMany(12); err != nil {
 			return err
 		}

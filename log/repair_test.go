@@ -448,7 +448,7 @@ func TestRepair_EpochsFromWrongBatch(t *testing.T) {
 		epochs[9] = 4 // the last one of its segment, which Load does not compare with the next segment
 		d := withEpochs(t, epochs)
 		if _, err := loadLog(d.o); !errors.Is(err, ErrStaleLeaderEpoch) {
-			t.Errorf("an opening that makes the file anew: %v", err)
+			t.Errorf("a startup that rebuilds the file: %v", err)
 		}
 		d.write(filepath.Join(d.o.Dir, layout.LeaderEpochs), []byte("0\n2\n0 0\n4 18\n"))
 		d.repair()

@@ -116,7 +116,7 @@ func (m *model) step() {
 	case n < 92:
 		m.serve(tp, nil)
 		m.sleep(0)
-		m.note("mend %s", tp)
+		m.note("fix %s", tp)
 	case n < 96:
 		d := time.Duration(m.r.IntN(40)) * time.Second
 		m.sleep(d)
@@ -345,7 +345,7 @@ type script struct {
 //	state ID | list [state=S] | events
 //	log                             what came into the transaction log since
 //	partition PARTITION             its batches, and whether anything is open
-//	break|mend|delete PARTITION     it does not serve, serves again, is gone
+//	break|fix|delete PARTITION      it does not serve, serves again, is gone
 //	pass 10s                        time goes by, and what is due is done
 //	crash                           the process is killed and starts again
 //	epoch ID N                      the id has used N epochs
@@ -397,7 +397,7 @@ func (s *script) run(t *testing.T, d *datadriven.TestData, words []string) strin
 		return s.records(t)
 	case "partition":
 		return s.show(t, partitions(words)[0])
-	case "break", "mend", "delete":
+	case "break", "fix", "delete":
 		return s.change(d.Cmd, partitions(words)[0])
 	case "pass":
 		s.sleep(must(time.ParseDuration(words[0])))
@@ -615,7 +615,7 @@ func (s *script) change(how string, tp topic.Partition) string {
 	switch how {
 	case "break":
 		s.broken[tp] = errors.New("does not serve")
-	case "mend":
+	case "fix":
 		delete(s.broken, tp)
 	case "delete":
 		s.gone[tp] = true

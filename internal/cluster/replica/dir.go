@@ -155,7 +155,7 @@ func (d *Dir) Survey() (s Survey, err error) {
 	return s, err
 }
 
-// readOnly returns the options for an opening that changes and reports nothing.
+// readOnly returns the options with which a store starts without changing or reporting anything.
 func (d *Dir) readOnly() oncelog.Options {
 	o := d.options
 	o.ReadOnly, o.Kafka, o.Events, o.Logger, o.Transactions.Events = true, nil, nil, nil, nil

@@ -131,7 +131,7 @@ func TestLargeBatch_NoDescriptorLeft(t *testing.T) {
 }
 
 // crashedStore is the directory of a killed process. Its appends are only in journal and
-// mapped file: those of a-0 and a-1 at level fsync, of b-0 and b-1 at level os.
+// mapped file: those of a-0 and a-1 with fsync durability, and those of b-0 and b-1 with os durability.
 type crashedStore struct {
 	mem  *vfs.Mem
 	want map[string][]string

@@ -166,7 +166,7 @@ func TestOpen_ReplicasElsewhere(t *testing.T) {
 	}
 }
 
-// TestAppendReplica_ManyBatchesInSlot appends runs of many small batches at level OS. Each
+// TestAppendReplica_ManyBatchesInSlot appends runs of many small batches with os durability. Each
 // batch takes a descriptor of its own in the slot.
 func TestAppendReplica_ManyBatchesInSlot(t *testing.T) {
 	o := on(newMem(t))

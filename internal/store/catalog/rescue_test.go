@@ -323,7 +323,7 @@ func TestRepair_RunNotSynced(t *testing.T) {
 	}
 }
 
-// writtenOver returns what a killed process left, with "ours" at level fsync and at level os
+// writtenOver returns what a killed process left, with "ours" with fsync durability and with os durability
 // in memory only, and then another program, which wrote "other" at the same place as the
 // first.
 func writtenOver(t *testing.T) *vfs.Mem {

@@ -152,7 +152,7 @@ func TestTopicConfig_Applies(t *testing.T) {
 	}
 }
 
-// The level can be changed during appends: what was acknowledged at level fsync survives a
+// The durability can be changed during appends: what was acknowledged with fsync durability survives a
 // power loss, and no reader at that level saw more than that.
 func TestAlterTopic_Durability(t *testing.T) {
 	mem := newMem(t)
@@ -192,7 +192,7 @@ func TestAlterTopic_Durability(t *testing.T) {
 		mustClose(t, crashed)
 		writers.Wait()
 	}
-	// Back to level OS, with appends that were not flushed: readers see them.
+	// Back to os durability, with appends that were not flushed: readers see them.
 	l, _ := c.Partition(tp)
 	a, err := l.Append(t.Context(), record("y"), log.AppendOptions{NoWait: true})
 	if err != nil {

@@ -368,7 +368,7 @@ func (s *sites) checkFencing(old *model) {
 	}
 }
 
-// returnOld mends the line, and starts some nodes of the old site. Those that know the far machine must retire. None
+// returnOld restores the link, and starts some nodes of the old site. Those that know the far machine must retire. None
 // that starts now may lead.
 func (s *sites) returnOld(which []*machine) {
 	s.note("the old site returns")
