@@ -20,8 +20,8 @@ packages=(./internal/test/store ./log ./txn . ./batch ./index ./internal/store/c
 # These tests cause a fault in a mapped file. The emulator does not report its address reliably, so the code cannot
 # recognize its own mapping.
 faulting=(TemporaryFileFails Slots_{DeviceFull,CutOnFullDevice,TruncatedFile} {Value,Batch,Header}Faults OutlivesAFault
-	FaultOfTheProgram Scan_{FileIsCut,DeviceFails} UsedOutsideOfView AppendReplica_FromView EndsBeforeLostMarker
-	Decompress_AfterFault)
+	FaultOfTheProgram Scan_{FileIsCut,FileCutMeanwhile,DeviceFails} UsedOutsideOfView AppendReplica_FromView
+	EndsBeforeLostMarker Decompress_AfterFault)
 
 # These tests start their own program again, which the kernel of another architecture cannot run.
 starting=(UnderQueueLockEndsTheProcess)
