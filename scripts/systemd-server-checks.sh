@@ -105,7 +105,7 @@ start
 check "the edited units of an earlier release work" keeps_records
 check "the step of release 0.9.0 works" follow /changelog StopWhenUnneeded
 check "the step of release 0.10.0 works" follow /changelog FreeBind
-check "the step of the next release works" follow /changelog StateDirectoryMode
+check "the step of release 0.11.0 works" follow /changelog StateDirectoryMode
 check "the broker serves on after these steps" keeps_records
 systemctl stop oncelog
 check "a stop now closes the socket" eventually is oncelog.socket dead

@@ -21,7 +21,7 @@ add_programs "$work/oncelog" bash install mount umount systemctl /lib/systemd/sy
 mv "$root$work/oncelog" "$root/usr/local/bin/"
 cp cmd/oncelog/deploy/oncelog.{service,socket} "$units"
 cp scripts/{checks,systemd-checks,systemd-server-checks}.sh "$root"
-cp CHANGELOG.md "$root/changelog"
+cat CHANGELOG.md docs/changelog-earlier.md >"$root/changelog"
 sed 's/^ *//' docs/how-to/backup.md >"$root/backup.md" # Its commands stand in a list.
 printf '%s\n' '127.0.0.1 localhost' '192.0.2.5 log1.example' >"$root/etc/hosts"
 echo 'ID=test' >"$root/etc/os-release"
