@@ -47,6 +47,7 @@ func TestValidate_SeveralBadRecords(t *testing.T) {
 			}
 			return int64(1_000_000 - 900*i), key
 		}), []int{0, 2, 3}, 3, ErrInvalidTimestamp},
+		{"key and timestamp of the same records", build(Plain, 2, func(int) (int64, []byte) { return 1, nil }), []int{0, 1}, 2, ErrInvalidRecord},
 		{"very many", build(Plain, 3*RecordErrorsMax, func(int) (int64, []byte) { return 1_000_000, nil }), nil, 3 * RecordErrorsMax, ErrInvalidRecord},
 	} {
 		t.Run(c.name, func(t *testing.T) {

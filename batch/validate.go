@@ -174,7 +174,8 @@ func (r *Rules) checkHeader(h *Header) error {
 }
 
 // walk checks all records in one pass. It stops at the first damaged record, but collects
-// all records that only break a rule.
+// all records that only break a rule. A record is reported for the first rule that it breaks,
+// so the checks have Kafka's order: the key, then the timestamp, and then our own rule for offsets.
 func (r *Rules) walk(h *Header, records []byte) (Validated, error) {
 	count := int(h.RecordCount)
 	if int64(count)*recordSizeMin > int64(len(records)) {
@@ -191,10 +192,9 @@ func (r *Rules) walk(h *Header, records []byte) (Validated, error) {
 		if !w.Next() {
 			return Validated{}, w.err
 		}
-		if e.OffsetDelta != w.expected || e.OffsetDelta > h.LastOffsetDelta {
-			w.otherOffset(r, h)
+		if r.refusesKey(e.Key == nil) {
+			w.noteBad(ErrInvalidRecord, "null key in a compacted topic")
 		}
-		w.expected++
 		if e.Timestamp < w.low || e.Timestamp > w.high || (e.Timestamp < h.BaseTimestamp) != (e.TimestampDelta < 0) {
 			if r.refusesTime(e.Timestamp, h.BaseTimestamp, e.TimestampDelta) {
 				w.noteBad(ErrInvalidTimestamp, "timestamp %d", e.Timestamp)
@@ -203,9 +203,10 @@ func (r *Rules) walk(h *Header, records []byte) (Validated, error) {
 		if e.Timestamp > v.MaxTimestamp {
 			v.MaxTimestamp, v.OffsetOfMax = e.Timestamp, int64(e.OffsetDelta)
 		}
-		if r.refusesKey(e.Key == nil) {
-			w.noteBad(ErrInvalidRecord, "null key in a compacted topic")
+		if e.OffsetDelta != w.expected || e.OffsetDelta > h.LastOffsetDelta {
+			w.otherOffset(r, h)
 		}
+		w.expected++
 	}
 	w.checkEnd()
 	if w.err != nil {
