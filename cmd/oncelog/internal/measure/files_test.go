@@ -124,13 +124,33 @@ func (b *loaded) whenWritten(records int64, act func(*oncelog.Partition), comman
 	}
 }
 
+// interrupter collects the output of a command, and interrupts it once its progress shows an acknowledged record. Records
+// that the broker has written would prove less, because the command may not have their responses yet.
+type interrupter struct {
+	output    strings.Builder
+	interrupt func()
+}
+
+var acknowledgedInProgress = regexp.MustCompile(` s  in +\S+ p99 \d`)
+
+func (i *interrupter) Write(text []byte) (int, error) {
+	if acknowledgedInProgress.Match(text) {
+		i.interrupt()
+	}
+	return i.output.Write(text)
+}
+
 func TestFiles_Interrupted(t *testing.T) {
 	b := inWorkloads(t)
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
-	b.whenWritten(50, func(*oncelog.Partition) { interrupt() }, func() {
-		b.want(ctx, exitStopped, "The run ended early", "workload bulk.yaml --length 1h --timeout 2m --server "+b.Addr())
-	})
+	cmd := NewCommand()
+	cmd.SetContext(ctx)
+	out := &interrupter{interrupt: interrupt}
+	status := ui.Execute(cmd, strings.Fields("workload bulk.yaml --length 2m --timeout 2m --server "+b.Addr()), out, out)
+	if text := out.output.String(); status != exitStopped || !strings.Contains(text, "The run ended early") {
+		t.Errorf("the interrupted command has the status %d, want %d and a warning:\n%s", status, exitStopped, text)
+	}
 	b.wantUntouched()
 
 	ctx, interrupt = context.WithTimeout(t.Context(), 200*time.Millisecond)
