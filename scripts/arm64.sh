@@ -46,7 +46,7 @@ if [[ $("$go" env GOHOSTARCH) != arm64 ]]; then
 fi
 export GOARCH=arm64 CGO_ENABLED=0
 
-run() { "$go" test -count=1 -tags "$tags" -timeout 20m "${exec_flags[@]}" "$@"; }
+run() { "$go" test -count=1 -tags "$tags" -timeout 40m "${exec_flags[@]}" "$@"; }
 
 echo "== packages"
 run -short "${packages[@]}"

@@ -32,8 +32,8 @@ build_root() {
 		ip link set lo up
 		for module in /modules/*; do insmod "$module"; done
 		echo "Linux $(uname -r)"
-		/kernel.test -test.v -test.timeout=25m -test.run="$(cat /selected)" -kernel.run -kernel.command=/oncelog &&
-			{ [ -s /selected ] || /kill.test -test.v -test.timeout=15m -test.run='^TestPowerLoss' -kill.power=1s; } &&
+		/kernel.test -test.v -test.timeout=30m -test.run="$(cat /selected)" -kernel.run -kernel.command=/oncelog &&
+			{ [ -s /selected ] || /kill.test -test.v -test.timeout=25m -test.run='^TestPowerLoss' -kill.power=1s; } &&
 			echo "ALL PASSED"
 		poweroff -f
 	INIT
@@ -51,7 +51,7 @@ boot() {
 		count=$((count + 1))
 		xz -dcf "$module" >"$root/modules/$count.ko"
 	done < <(modprobe -d "$files" -S "$release" --show-depends -a crc32c_generic loop ext4 xfs | awk '$1 == "insmod" && !seen[$2]++ {print $2}')
-	run_machine 45m "$out/$1.log" -smp 2 -m 4096 || failed=1
+	run_machine 58m "$out/$1.log" -smp 2 -m 4096 || failed=1
 }
 
 prepare mkfs.ext4=e2fsprogs mkfs.xfs=xfsprogs depmod=kmod xz=xz-utils

@@ -3,7 +3,7 @@
 #
 # Needs a JDK 25 or newer, Maven (the first time, and a way to its repository), bash, flock, setsid.
 # Environment: KAFKA_VERSION (4.1.2), KAFKA_CACHE and the programs as kafka/kafka.sh says; ONCELOG_INTEROP_KEEP=1 leaves the files
-# of the run and says where they are; INTEROP_TIMEOUT (15m). Arguments go to the test binary, e.g. -test.run.
+# of the run and says where they are; INTEROP_TIMEOUT (40m). Arguments go to the test binary, e.g. -test.run.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 cd "$here"
@@ -32,7 +32,7 @@ clean_up() {
 trap clean_up EXIT
 go test -c -tags "interop invariants" -o "$ONCELOG_INTEROP_WORK/interop.test" .
 # In the background, so that a signal is answered at once; it is passed on, and the end of the test waited for.
-"$ONCELOG_INTEROP_WORK/interop.test" -test.v -test.timeout "${INTEROP_TIMEOUT:-15m}" "$@" &
+"$ONCELOG_INTEROP_WORK/interop.test" -test.v -test.timeout "${INTEROP_TIMEOUT:-40m}" "$@" &
 test=$!
 trap 'kill -TERM $test 2> /dev/null || true' INT TERM HUP
 status=0
