@@ -36,7 +36,8 @@ func (r *Results) Page() string {
 	for _, paragraph := range r.About {
 		p.text(paragraph)
 	}
-	p.text(fmt.Sprintf("All values are from %s, on %s.", r.Benchmarks[0].Version, r.Benchmarks[0].Hardware))
+	p.text(fmt.Sprintf("All values are from %s. Unless a section names another machine, they were measured on %s.",
+		r.Benchmarks[0].Version, r.Benchmarks[0].Hardware))
 	for i := range r.Tables {
 		p.WriteString(r.Section(&r.Tables[i]))
 	}
@@ -46,11 +47,13 @@ func (r *Results) Page() string {
 	return p.String()
 }
 
-// hardware describes the machine, with the median time of a flush over the benchmarks.
+// hardware describes the machine of the first benchmark, with the median time of a flush over its runs.
 func (r *Results) hardware() string {
 	var flushes []float64
 	for _, b := range r.Benchmarks {
-		flushes = append(flushes, b.FlushMillis)
+		if b.Hardware == r.Benchmarks[0].Hardware {
+			flushes = append(flushes, b.FlushMillis)
+		}
 	}
 	return fmt.Sprintf("%s, with flushes of %.2g ms", r.Benchmarks[0].Hardware, stats.Median(flushes))
 }
@@ -67,6 +70,9 @@ func (r *Results) Section(t *Table) string {
 		p.text(t.Conclusion)
 	}
 	p.text(t.Method)
+	if other := r.otherHardware(t); other != "" {
+		p.text("This table comes from another machine: " + other + ".")
+	}
 	p.text(fmt.Sprintf("At the start of this run, a disk flush took %.2g ms.", r.Benchmark(t.Benchmark).FlushMillis))
 	p.WriteString(t.Markdown())
 	for _, note := range t.Notes {

@@ -27,7 +27,9 @@ func TestPage_RatiosAndCommands(t *testing.T) {
 	for text, want := range map[string]int{
 		"| Measurement | tuned | other | Ratio | ours |":          1,
 		"| memory | 200 MiB | 7 MiB | 0.5× (0.4–0.75) | 50 MiB |": 1,
-		"from v1, on a Z80 (family 1, stepping 2).":               1,
+		"All values are from v1.":                                 1,
+		"measured on a Z80 (family 1, stepping 2).":               1,
+		"comes from another machine":                              0,
 		"a disk flush took 0.2 ms.\n\n| Measurement |":            2,
 		"```sh\nrun 1\nrun 2\n```":                                1,
 		"`make bench-publish ONLY=a`":                             2,
@@ -35,6 +37,31 @@ func TestPage_RatiosAndCommands(t *testing.T) {
 		if got := strings.Count(page, text); got != want {
 			t.Errorf("the page has %q %d times, want %d:\n%s", text, got, want, page)
 		}
+	}
+}
+
+func TestPage_TableFromAnotherMachine(t *testing.T) {
+	r, err := ReadResults([]byte(savedResults))
+	if err != nil {
+		t.Fatal(err)
+	}
+	other := r.Benchmark("other")
+	other.Hardware = "a 6502"
+	other.FlushMillis = 9
+	r.Tables[1].Benchmark = "other"
+	if err := r.CheckPublishable(); err == nil || !strings.Contains(err.Error(), `"memory" was measured on a 6502`) {
+		t.Errorf("a row of the README's chart gets %v", err)
+	}
+
+	r.Tables[1].Rows[0].Headline = ""
+	if err := r.CheckPublishable(); err != nil {
+		t.Error(err)
+	}
+	if section := r.Section(&r.Tables[1]); !strings.Contains(section, "another machine: a 6502.") {
+		t.Errorf("the section does not name its machine:\n%s", section)
+	}
+	if text := r.Headlines(); !strings.Contains(text, "On a Z80, with flushes of 0.2 ms.") {
+		t.Errorf("the README does not describe the first machine alone:\n%s", text)
 	}
 }
 
@@ -130,7 +157,6 @@ func TestResults_NotPublishable(t *testing.T) {
 		{`[1, 2]`, `[1]`, "1 values for 2 columns"},
 		{`"unit"`, `"units"`, "unknown field"},
 		{`"v1"`, `"v0"`, "a is from v0"},
-		{`a Z80`, `a 6502`, "on a 6502"},
 		{`[1, 2]`, `[null, null]`, "has not reported"},
 		{`[1234567, 81.5]`, `[1234567, null]`, "correct or delete its peer"},
 	} {

@@ -176,17 +176,31 @@ func (r *Results) Benchmark(name string) *Benchmark {
 	return nil
 }
 
-// CheckPublishable returns an error unless every row was measured, and all of them on one commit and one machine.
+// otherHardware returns the machine of a table if it is not that of the first benchmark, and otherwise "".
+func (r *Results) otherHardware(t *Table) string {
+	if hardware := r.Benchmark(t.Benchmark).Hardware; hardware != r.Benchmarks[0].Hardware {
+		return hardware
+	}
+	return ""
+}
+
+// CheckPublishable returns an error unless every row was measured, and all of them on one commit. The rows of the README
+// must also come from the machine of the first benchmark, because the README names only that one.
 func (r *Results) CheckPublishable() error {
 	first := &r.Benchmarks[0]
 	for _, b := range r.Benchmarks {
-		if b.Version != first.Version || b.Hardware != first.Hardware {
-			return fmt.Errorf("the benchmark %s is from %s on %s, but %s is from %s on %s; run 'make bench-publish' for the older one",
-				b.Name, b.Version, b.Hardware, first.Name, first.Version, first.Hardware)
+		if b.Version != first.Version {
+			return fmt.Errorf("the benchmark %s is from %s, but %s is from %s; run 'make bench-publish' for the older one",
+				b.Name, b.Version, first.Name, first.Version)
 		}
 	}
 	for _, t := range r.Tables {
 		for _, row := range t.Rows {
+			isInReadme := row.Headline != "" || row.Command != "" || row.Lead != "" || row.Peer != nil
+			if other := r.otherHardware(&t); isInReadme && other != "" {
+				return fmt.Errorf("the README's row %q was measured on %s, but %s on %s; run 'make bench-publish' for the older one",
+					row.Name, other, first.Name, first.Hardware)
+			}
 			if !slices.ContainsFunc(row.Values, func(v *float64) bool { return v != nil }) {
 				return fmt.Errorf("the benchmark %s has not reported the figure %q; correct or delete its row", t.Benchmark, row.Figure)
 			}
