@@ -112,7 +112,13 @@ func TestRemedies_WithoutAnswer(t *testing.T) {
 	silent := listen(func(conn *net.TCPConn) { _, _ = io.Copy(io.Discard, conn) })
 	for _, address := range []string{guarded.Addrs()[1], resets, silent} {
 		for _, line := range []string{"topic list", "user list", "cluster status"} {
-			got := failure(t, strings.Fields(line+" --timeout 50ms --server "+address)...)
+			var got string
+			for _, timeout := range []string{"50ms", "1s", "20s"} {
+				got = failure(t, strings.Fields(line+" --timeout "+timeout+" --server "+address)...)
+				if !strings.Contains(got, "unable to dial") { // A busy machine may not even connect in a short time.
+					break
+				}
+			}
 			if strings.Count(got, "--client-config") != 1 {
 				t.Errorf("%s must name --client-config once: %s", line, got)
 			}

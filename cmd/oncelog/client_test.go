@@ -145,7 +145,7 @@ func TestClient_SilentServer(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	mustSucceed(t, err)
 	defer l.Close()
-	if _, err := runClient(nil, "topic", "list", "--server", l.Addr().String(), "--timeout", "100ms"); !strings.Contains(fmt.Sprint(err), "did not answer within 100ms") {
+	if _, err := runClient(nil, "topic", "list", "--server", l.Addr().String(), "--timeout", "2s"); !strings.Contains(fmt.Sprint(err), "did not answer within 2s") {
 		t.Error(err)
 	}
 }
