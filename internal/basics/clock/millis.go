@@ -12,8 +12,8 @@ import "time"
 // The zero value is ready for use. A Millis is not safe for concurrent use.
 type Millis struct {
 	ms   int64
-	read time.Time     // when the wall clock was read last
-	left time.Duration // of its millisecond then; 0 until two calls have come in one millisecond
+	read time.Time // when the wall clock was read last
+	end  time.Time // Before it, the millisecond is not over. It is zero until two calls have come in one millisecond.
 
 	last  uint64 // the counter at the last call
 	until uint64 // Below this value of the counter, the millisecond is not over.
@@ -37,19 +37,23 @@ func (c *Millis) at(counter uint64) int64 {
 		return c.ms
 	}
 	c.until = 0
-	if c.left > 0 {
-		if rest := c.left - time.Since(c.read); rest > 0 {
+	if !c.end.IsZero() {
+		if rest := time.Until(c.end); rest > 0 {
 			if c.read != c.read.Round(0) { // The time of package synctest has no monotonic reading, and ignores the counter.
 				c.until = counter + uint64(rest/cycleMax)
 			}
 			return c.ms
 		}
 	}
-	c.read = time.Now()
-	c.left = 0
-	if c.read.UnixMilli() == c.ms {
-		c.left = time.Millisecond - time.Duration(c.read.Nanosecond())%time.Millisecond
+	now := time.Now()
+	c.end = time.Time{}
+	if now.UnixMilli() == c.ms {
+		// time.Now reads the monotonic clock after the wall clock, and the thread can be stopped between the two. So the
+		// rest of the millisecond counts from the previous reading, which is certain to be the earlier one.
+		rest := time.Millisecond - time.Duration(now.Nanosecond())%time.Millisecond
+		c.end = c.read.Add(rest)
 	}
-	c.ms = c.read.UnixMilli()
+	c.read = now
+	c.ms = now.UnixMilli()
 	return c.ms
 }

@@ -28,6 +28,25 @@ func TestMillis_RealTime(t *testing.T) {
 	}
 }
 
+// The thread can be stopped between the two readings of time.Now, so the monotonic one can be late by any time. The
+// millisecond's end must therefore count from a reading before the call.
+func TestMillis_LateMonotonicReading(t *testing.T) {
+	for checked := 0; checked < 100; {
+		var c Millis
+		c.Now()
+		before := time.Now()
+		c.Now()
+		if c.end.IsZero() {
+			continue // The two calls came in different milliseconds.
+		}
+		checked++
+		rest := time.UnixMilli(c.ms + 1).Sub(c.read)
+		if late := c.end.Sub(before) - rest; late > 0 {
+			t.Fatalf("the rest of the millisecond counts from %v after the start of the call", late)
+		}
+	}
+}
+
 func TestMillis_VirtualTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var c Millis
